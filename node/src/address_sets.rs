@@ -23,8 +23,7 @@ use std::time::Duration;
 
 use config::Valid;
 use forwarding::PuntHandle;
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 
 use self::merge::Merged;
 use self::state::State;
@@ -55,7 +54,7 @@ pub(crate) struct AddressSets {
     directory: PathBuf,
     state: watch::Sender<State>,
     merged: watch::Sender<Merged>,
-    fetched: watch::Sender<Arc<Fetched>>,
+    fetched: watch::Sender<Fetched>,
 }
 
 impl AddressSets {
@@ -69,16 +68,16 @@ impl AddressSets {
         Self {
             directory,
             state: watch::Sender::new(state),
-            fetched: watch::Sender::new(Arc::new(merged.fetched())),
+            fetched: watch::Sender::new(merged.fetched()),
             merged: watch::Sender::new(merged),
         }
     }
 
     pub(crate) fn fetched(&self) -> Arc<Fetched> {
-        Arc::clone(&self.fetched.borrow())
+        self.fetched.get()
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<Fetched>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Fetched> {
         self.fetched.subscribe()
     }
 
@@ -87,16 +86,16 @@ impl AddressSets {
         let mut changes = self.state.subscribe();
         loop {
             let (sets, copies) = {
-                let state = changes.borrow_and_update();
+                let state = changes.get_and_update();
                 (state.sets.clone(), state.copies.clone())
             };
-            let old = self.merged.borrow().clone();
+            let old = self.merged.cloned();
             if let Ok(new) = tokio::task::spawn_blocking(move || old.updated(&sets, &copies)).await
             {
-                if !new.has_same_addresses(&self.merged.borrow()) {
-                    self.fetched.send_replace(Arc::new(new.fetched()));
+                if !new.has_same_addresses(&self.merged.get()) {
+                    self.fetched.send(new.fetched());
                 }
-                self.merged.send_replace(new);
+                self.merged.send(new);
             }
             tokio::time::sleep(PUBLISH_INTERVAL).await;
             let _the_sender_is_in_self = changes.changed().await;
@@ -132,8 +131,8 @@ impl AddressSetTask {
     async fn follow_configuration(&self) {
         let (mut running, mut last) = (self.running.clone(), self.last_resolvers.clone());
         loop {
-            let valid = Arc::clone(&running.borrow_and_update().valid);
-            let fallback = last.borrow_and_update().clone();
+            let valid = Arc::clone(&running.get_and_update().valid);
+            let fallback = last.get_and_update().to_vec();
             let router = valid.router(&self.peer.site.router);
             let resolvers = router.map(|it| it.resolvers.clone());
             let resolvers = resolvers.filter(|it| !it.is_empty()).unwrap_or(fallback);

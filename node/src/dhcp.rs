@@ -9,8 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use ::dhcp::{Plan, Settings};
 use forwarding::{PuntService, Subscription};
-use runtime::{Clock, Subsystem};
-use tokio::sync::watch;
+use runtime::{Clock, Subsystem, watch};
 
 use self::network::DataPlane;
 use crate::configuration::running::RunningConfig;
@@ -31,10 +30,10 @@ pub(crate) fn start(
     subsystem: &mut Subsystem,
 ) -> Dhcp {
     let site = peer.site.clone();
-    let (plans, plan) = watch::channel(compile(&running.borrow_and_update(), &site, &[]));
+    let (plans, plan) = watch::channel(compile(&running.get_and_update(), &site, &[]));
     let [mut server, mut client] =
         [PuntService::DhcpServer, PuntService::DhcpClient].map(|it| handle.punt().subscribe(it));
-    set_filters(&server, &client, &plan.borrow());
+    set_filters(&server, &client, &plan.get());
     let network = DataPlane {
         handle,
         peer,
@@ -58,10 +57,10 @@ pub(crate) fn start(
                 punted = server.next() => receiver.deliver(punted.interface, &punted.frame),
                 punted = client.next() => receiver.deliver(punted.interface, &punted.frame),
                 Ok(()) = changed => {
-                    let last = resolvers.borrow_and_update().clone();
-                    let plan = compile(&running.borrow_and_update(), &site, &last);
+                    let last = resolvers.get_and_update();
+                    let plan = Arc::new(compile(&running.get_and_update(), &site, &last));
                     set_filters(&server, &client, &plan);
-                    plans.send_replace(plan);
+                    plans.send_shared(plan);
                 }
                 () = shutdown.requested() => return,
             }
@@ -98,13 +97,11 @@ pub(crate) fn missing_default_route(
         .then(|| format!("the default route ({} has no DHCP lease)", unbound.name))
 }
 
-fn compile(running: &RunningConfig, site: &NodeIdentity, last_resolvers: &[IpAddr]) -> Arc<Plan> {
+fn compile(running: &RunningConfig, site: &NodeIdentity, last_resolvers: &[IpAddr]) -> Plan {
     let located = crate::plan::locate(&running.valid, &site.router, &site.node);
-    Arc::new(
-        located
-            .map(|(router, node)| Plan::new(router, node, last_resolvers))
-            .unwrap_or_default(),
-    )
+    located
+        .map(|(router, node)| Plan::new(router, node, last_resolvers))
+        .unwrap_or_default()
 }
 
 fn set_filters(server: &Subscription, client: &Subscription, current: &Arc<Plan>) {

@@ -20,8 +20,7 @@ use ha::readiness::{GroupFacts, MAX_LAG, TableSummary};
 use ha::verdict::{NodeFacts, PairFacts, Verdict as Word, VerdictReport};
 use ha::{Assessment, NodeRole, ReadinessFacts};
 use raft::{Cluster, GroupStatus, Health, MemberRole};
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 use types::{Instant, Name, Revision};
 
 use crate::configuration::running::RunningConfig;
@@ -92,7 +91,7 @@ pub(crate) struct HealthMonitor {
     pub(crate) started_with: Arc<Valid>,
     /// Virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
-    pub(crate) services: watch::Receiver<Arc<measured::ServiceReport>>,
+    pub(crate) services: watch::Receiver<measured::ServiceReport>,
 }
 
 /// State that the health monitor keeps between polls.
@@ -147,10 +146,10 @@ impl HealthMonitor {
             if poll_state.needs_immediate_report(&facts) || is_metered || self.is_active_for_drill()
             {
                 let tally = accepted_packet_counts(&self.data_plane, self.clock);
-                let report = pair::report(facts, &self.drift.borrow(), tally);
+                let report = pair::report(facts, &self.drift.get(), tally);
                 status_message::send(&self.cluster.state, report);
             }
-            let valid = Arc::clone(&self.running.borrow().valid);
+            let valid = Arc::clone(&self.running.get().valid);
             let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
             if is_metered {
                 poll_state.damaged_stores = raft::damaged_stores(&self.data_directory);
@@ -159,7 +158,7 @@ impl HealthMonitor {
                     self.data_plane.status().counts().opened,
                 );
                 self.thread_stats
-                    .send_replace(meter.sample(now, processors, opened, limits));
+                    .send(meter.sample(now, processors, opened, limits));
                 metered = now;
             } else if let Some(limits) = limits {
                 self.thread_stats
@@ -168,7 +167,7 @@ impl HealthMonitor {
             self.update_fabric_link_health();
             self.log_readiness_change(&verdict);
             poll_state.log_verdict_change(&verdict.judgement);
-            self.verdict.send_replace(verdict);
+            self.verdict.send(verdict);
             // Cancel safe: both branches only wait.
             tokio::select! {
                 () = self.clock.tick(POLL_INTERVAL) => {}
@@ -180,7 +179,7 @@ impl HealthMonitor {
     fn evaluate(&self, poll_state: &mut PollState) -> (HealthSnapshot, NodeFacts) {
         let now = self.clock.now();
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
-        let drift = self.drift.borrow().clone();
+        let drift = self.drift.cloned();
         let total = self.cluster.state.total_digest();
         let committed_table = TableSummary {
             sessions: total.sessions,
@@ -206,7 +205,7 @@ impl HealthMonitor {
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let revision = self.cluster.control.state().revision();
-        let running_revision = self.running.borrow().revision;
+        let running_revision = self.running.get().revision;
         let facts = ReadinessFacts {
             revision,
             running: poll_state.effective_running_revision(revision, running_revision, now),
@@ -266,7 +265,7 @@ impl HealthMonitor {
     }
 
     fn log_readiness_change(&self, next: &HealthSnapshot) {
-        let before = self.verdict.borrow().assessment.clone();
+        let before = self.verdict.get().assessment.clone();
         let now = &next.assessment;
         if before.role == now.role && before.ready == now.ready {
             return;

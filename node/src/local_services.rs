@@ -15,8 +15,7 @@ mod service_link;
 
 use anyhow::Context as _;
 use config::bootstrap::Hook;
-use runtime::{Shutdown, Subsystem};
-use tokio::sync::watch;
+use runtime::{Shutdown, Subsystem, watch};
 
 pub(crate) use client_link::ClientLink;
 pub(crate) use context::{Context, Status};

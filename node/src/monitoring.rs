@@ -73,7 +73,7 @@ pub(crate) fn start(
         // failure.
         shutdown.requested().await;
         // Save the journal once more: its last entry may be the request that stopped the node.
-        let journal = Arc::clone(&snapshot.borrow().journal);
+        let journal = Arc::clone(&snapshot.get().journal);
         // An empty journal has not been loaded yet, and must not overwrite the file.
         if journal.entries().next().is_some() {
             let _or_lost = ctx.records

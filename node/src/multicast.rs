@@ -7,8 +7,8 @@ use ::multicast::{Family, Output, Router, Snapshot};
 use forwarding::model::plan::Topology;
 use forwarding::{PuntService, Punted, Subscription};
 use parking_lot::Mutex;
-use runtime::{Clock, Shutdown};
-use tokio::sync::{Notify, watch};
+use runtime::{Clock, Shutdown, watch};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use types::{DropReason, GroupId};
 use wire::Frame;
@@ -85,7 +85,7 @@ impl MulticastTask {
     }
 
     fn configure(&self, topology: &Topology, messages: &Subscription) {
-        let valid = Arc::clone(&self.running.borrow().valid);
+        let valid = Arc::clone(&self.running.get().valid);
         let router = valid.router(&self.peer.site.router);
         let plan = Arc::new(
             router
@@ -154,12 +154,7 @@ impl MulticastTask {
     async fn poll_pimd(&self) {
         loop {
             let (started, process) = (self.clock.now(), self.pimd_process());
-            let home = self
-                .routing
-                .borrow()
-                .stack
-                .as_ref()
-                .map(|it| it.home.clone());
+            let home = self.routing.get().stack.as_ref().map(|it| it.home.clone());
             let state = match process.and(home) {
                 Some(home) => frr::pim_state(&home).await,
                 None => None,
@@ -176,7 +171,7 @@ impl MulticastTask {
     }
 
     fn pimd_process(&self) -> Option<u32> {
-        let view = self.routing.borrow();
+        let view = self.routing.get();
         let (process, _) = view
             .stack
             .as_ref()?

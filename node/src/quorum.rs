@@ -5,7 +5,6 @@ mod probes;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use config::bootstrap::WithoutQuorum;
@@ -14,8 +13,7 @@ use ha::quorum_policy::{
 };
 use raft::{Control, Health, MemberKind};
 use raft_state::ForcedQuorumReason;
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 use types::{Instant, Name};
 
 use crate::configuration::running::RunningConfig;
@@ -93,7 +91,7 @@ impl QuorumMonitor {
     /// Polls `peer` and applies the quorum-loss policy. Never returns.
     async fn monitor_peer(&self, peer: Option<&Peer>) {
         let Some(peer) = peer else {
-            self.view.send_replace(None);
+            self.view.send(None);
             return std::future::pending().await;
         };
         let mut policy = self.effective_policy();
@@ -205,7 +203,7 @@ impl QuorumMonitor {
 
     /// The targets of one round of probes: the tie-breakers, and the peer on each shared interface.
     fn probe_targets(&self, peer: &Peer) -> Vec<(ProbeTarget, ProbeDestination)> {
-        let running = self.running.borrow().clone();
+        let running = self.running.cloned();
         let Ok((router, node)) = plan::locate(&running.valid, &self.site.router, &self.site.node)
         else {
             return Vec::new();
@@ -225,7 +223,7 @@ impl QuorumMonitor {
     /// only from node.toml.
     fn effective_policy(&self) -> QuorumLossPolicy {
         let members = self.control.members();
-        let view = Arc::clone(&members.borrow());
+        let view = members.get();
         let mut members = view.members().iter();
         if members.any(|member| member.kind == MemberKind::Witness) {
             QuorumLossPolicy::Witness
@@ -240,7 +238,7 @@ impl QuorumMonitor {
         machine: &ForceQuorumMachine,
         poll_state: &PollState,
     ) {
-        self.view.send_replace(Some(QuorumStatus {
+        self.view.send(Some(QuorumStatus {
             policy,
             verdict: machine.verdict().clone(),
             peer_seen_on: poll_state.last_seen.keys().cloned().collect(),

@@ -13,8 +13,8 @@ use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, MailboxSender};
-use tokio::sync::{oneshot, watch};
+use runtime::{Mailbox, MailboxSender, watch};
+use tokio::sync::oneshot;
 use types::Instant;
 
 use traffic::TrafficSummary;
@@ -65,7 +65,7 @@ pub(crate) enum RateClass {
 pub(crate) struct Records {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
     pub(crate) store_stats: watch::Receiver<StoreStats>,
-    pub(crate) traffic: watch::Receiver<Arc<TrafficSummary>>,
+    pub(crate) traffic: watch::Receiver<TrafficSummary>,
     pub(crate) journal_inputs: MailboxSender<JournalInput>,
     jobs: MailboxSender<Job>,
     /// The rate limiter of each class: the time until which its budget is spent, and the number of events skipped since
@@ -105,7 +105,7 @@ pub(crate) struct StoreStats {
 pub(crate) struct RecordChannels {
     pub(crate) snapshot: watch::Sender<JournalSnapshot>,
     pub(crate) store_stats: watch::Sender<StoreStats>,
-    pub(crate) traffic: watch::Sender<Arc<TrafficSummary>>,
+    pub(crate) traffic: watch::Sender<TrafficSummary>,
     pub(crate) journal_inputs: Mailbox<JournalInput>,
     pub(crate) jobs: Mailbox<Job>,
 }
@@ -126,7 +126,7 @@ impl Records {
             watch::channel(JournalSnapshot::default()),
             watch::channel(StoreStats::default()),
         );
-        let (shares_sender, traffic) = watch::channel(Arc::default());
+        let (shares_sender, traffic) = watch::channel(TrafficSummary::default());
         let ((journal_inputs, posted), (jobs, queued)) = (
             mailbox(JOURNAL_QUEUE_CAPACITY),
             mailbox(ARCHIVE_QUEUE_CAPACITY),
@@ -231,7 +231,7 @@ pub(crate) fn events_after<'a>(
 pub(crate) struct RecordsReader {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
     pub(crate) store_stats: watch::Receiver<StoreStats>,
-    pub(crate) traffic: watch::Receiver<Arc<TrafficSummary>>,
+    pub(crate) traffic: watch::Receiver<TrafficSummary>,
     journal_inputs: MailboxSender<JournalInput>,
 }
 

@@ -31,8 +31,8 @@ use config::valid::Placement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
 use raft::StateGroup;
-use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
-use tokio::sync::{oneshot, watch};
+use runtime::{Clock, Mailbox, MailboxSender, Shutdown, watch};
+use tokio::sync::oneshot;
 use types::{GroupId, Instant};
 use vrrp::NeighborReachability;
 
@@ -130,7 +130,7 @@ impl RoutingTask {
                 biased;
                 () = shutdown.requested() => return,
                 Ok(()) = running.changed() => {
-                    let running = running.borrow_and_update().clone();
+                    let running = running.get_and_update();
                     self.configure(&running);
                     self.next_poll_at = clock.now();
                 }
@@ -335,7 +335,7 @@ impl RoutingTask {
         });
         let mut view = RoutingSnapshot::of(self, learnt);
         view.unreachable = self.next_hops.unreachable(&view.routing, &self.dependent);
-        let before = self.ctx.view.borrow().routing.clone();
+        let before = self.ctx.view.get().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
         if !is_new
             && before.speaker == view.routing.speaker
@@ -351,7 +351,7 @@ impl RoutingTask {
         view.updates = self.updates;
         self.retired
             .retain(|version| Arc::strong_count(version) > 1);
-        self.ctx.view.send_replace(view);
+        self.ctx.view.send(view);
     }
 }
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use forwarding::stats::rule_log::RuleLog;
-use runtime::Shutdown;
-use tokio::sync::watch;
+use runtime::{Shutdown, watch};
 use types::{DropReason, Name};
 
 use crate::configuration::running::RunningConfig;
@@ -19,7 +18,7 @@ pub(crate) async fn run(
     mut shutdown: Shutdown,
 ) {
     while !shutdown.is_requested() {
-        let is_logging = has_logging_rule(&running.borrow_and_update());
+        let is_logging = has_logging_rule(&running.get_and_update());
         // Cancel safe: all branches only wait.
         tokio::select! {
             () = tokio::time::sleep(INTERVAL), if is_logging => {}

@@ -70,7 +70,7 @@ impl Export {
                 .iter()
                 .map(Collector::status)
                 .chain(self.otlp_status());
-            self.view.record_collectors.send_replace(status.collect());
+            self.view.record_collectors.send(status.collect());
             if is_last {
                 return;
             }
@@ -88,7 +88,7 @@ impl Export {
 
     /// An unchanged collector keeps its connection, queue and counters.
     fn configure(&mut self) {
-        let valid = self.view.running.borrow_and_update().valid.clone();
+        let valid = self.view.running.get_and_update().valid.clone();
         let settings = &valid.authority().session_records;
         self.collectors
             .retain(|it| settings.collectors.contains(&it.settings));

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use runtime::{MailboxSender, Subsystem, SubsystemEnd};
+use runtime::{MailboxSender, Subsystem, SubsystemEnd, watch};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use types::SwitchoverReason;
 
 use crate::bootstrap::removed::{RemovalWatch, Removed};
@@ -48,7 +48,7 @@ impl ShutdownSteps {
             let skew = role.redundancy.status().interval.min(MAX_SKEW_WAIT);
             role.hand_over(SwitchoverReason::Stop, skew).await;
         }
-        if !view.borrow().must_notify_neighbors {
+        if !view.get().must_notify_neighbors {
             return;
         }
         let (done, is_done) = oneshot::channel();

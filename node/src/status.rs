@@ -36,8 +36,7 @@ use ::ha::Timeline;
 use config::Valid;
 use ops::web::Settings;
 use raft::Cluster;
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::Giid;
 
 use crate::configuration::running::RunningConfig;
@@ -88,14 +87,14 @@ pub(crate) struct NodeView {
     /// Written by the thread that exports session records.
     pub(crate) record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
     /// Written by the task that collects the faults of services.
-    pub(crate) services: watch::Sender<Arc<crate::health::measured::ServiceReport>>,
+    pub(crate) services: watch::Sender<crate::health::measured::ServiceReport>,
     pub(crate) exporter: telemetry::Exporter,
 }
 
 impl NodeView {
     /// The running configuration.
     pub(crate) fn valid(&self) -> Arc<Valid> {
-        Arc::clone(&self.running.borrow().valid)
+        Arc::clone(&self.running.get().valid)
     }
 
     /// The metric retention tiers that the running configuration enables.
@@ -129,7 +128,7 @@ impl NodeView {
             &self.site.node,
             peer,
         )?;
-        settings.also_listen = self.local_services.borrow().web_endpoints(settings.listen);
+        settings.also_listen = self.local_services.get().web_endpoints(settings.listen);
         Some(settings)
     }
 }

@@ -17,9 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use recovery::Cursor;
-use runtime::Subsystem;
+use runtime::{Subsystem, watch};
 use telemetry::{MetricValue, Resource};
-use tokio::sync::watch;
 use types::Instant;
 
 use crate::process::format::count_to_f64;
@@ -87,7 +86,7 @@ pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
 async fn follow_configuration(ctx: &Telemetry) {
     let (mut running, mut last) = (ctx.view.running.clone(), None);
     loop {
-        let record = running.borrow_and_update().record.clone();
+        let record = running.get_and_update().record.clone();
         ctx.view
             .exporter
             .configure(settings::collectors(&ctx.view), otel_resource(&ctx.view));
@@ -110,7 +109,7 @@ struct JournalReader(Cursor, Arc<alarms::JournalView>);
 impl JournalReader {
     /// Calls `take` for each unread event that this node has recorded since the process started.
     fn for_each_new(&mut self, ctx: &Telemetry, take: impl FnMut(&alarms::Event)) {
-        let view = Arc::clone(&ctx.view.records.snapshot.borrow().view);
+        let view = Arc::clone(&ctx.view.records.snapshot.get().view);
         if Arc::ptr_eq(&std::mem::replace(&mut self.1, Arc::clone(&view)), &view) {
             return;
         }

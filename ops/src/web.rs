@@ -28,8 +28,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use recovery::HubStats;
-use runtime::{Clock, Shutdown, Subsystem};
-use tokio::sync::{oneshot, watch};
+use runtime::{Clock, Shutdown, Subsystem, watch};
+use tokio::sync::oneshot;
 
 use crate::backend::slot::NodeSlot;
 use context::{CallCounter, Context, DriverMessage, Status};
@@ -47,23 +47,23 @@ pub struct Web(watch::Sender<Status>);
 impl Web {
     /// Recent statistics of the WebSocket sessions.
     pub fn hub_stats(&self) -> HubStats {
-        self.0.borrow().hub_stats
+        self.0.get().hub_stats
     }
 
     /// The number of REST calls in progress.
     pub fn calls(&self) -> usize {
-        self.0.borrow().calls.receiver_count()
+        self.0.get().calls.receiver_count()
     }
 
     /// The reason why the server is not listening although it is configured to.
     pub fn error(&self) -> Option<String> {
-        self.0.borrow().error.clone()
+        self.0.get().error.clone()
     }
 
     /// Passes a `message` from the peer's hub to the local hub and returns the reply. Returns `None` if the message is
     /// invalid or the server is not running.
     pub async fn deliver(&self, message: Vec<u8>) -> Option<Vec<u8>> {
-        let (driver, (answer, answered)) = (self.0.borrow().driver.clone()?, oneshot::channel());
+        let (driver, (answer, answered)) = (self.0.get().driver.clone()?, oneshot::channel());
         driver
             .send(DriverMessage::PeerRequest(message, answer))
             .await
@@ -123,7 +123,7 @@ impl Supervisor {
             if let Some(why) = error.as_ref().filter(|_| error != self.web.error()) {
                 tracing::warn!(why, "HTTPS API unavailable");
             }
-            self.web.0.send_replace(Status {
+            self.web.0.send(Status {
                 error,
                 ..Status::default()
             });
@@ -140,7 +140,7 @@ impl Supervisor {
         let certificate = tls::Certificate::load(&self.directory, &settings, self.clock)?;
         tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
         let ((configured, settings), (driver, messages)) =
-            (watch::channel(Arc::new(settings)), driver::mailbox());
+            (watch::channel(settings), driver::mailbox());
         let context = Arc::new(Context {
             port: Arc::clone(&self.port),
             slot: self.slot.clone(),
@@ -151,7 +151,7 @@ impl Supervisor {
             calls: CallCounter::default(),
         });
         let (driver, wanted) = driver::Driver::new(&context, self.web.0.clone())?;
-        self.web.0.send_replace(Status {
+        self.web.0.send(Status {
             driver: Some(context.driver.clone()),
             calls: context.calls.clone(),
             error: listener::missing_address_error(listen),
@@ -163,7 +163,7 @@ impl Supervisor {
                 .is_err()
                 && let Some(now) = self.port.settings().filter(|now| now.listen == listen)
             {
-                configured.send_replace(Arc::new(now));
+                configured.send(now);
                 if self.web.error().is_some() {
                     self.web.0.send_modify(|status| {
                         status.error = listener::missing_address_error(listen)

@@ -61,7 +61,7 @@ async fn removal_reported_only_by_a_witness_is_ignored() {
     b.start().await;
     let removed = b.cluster().control.watch_removal();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(removed.borrow().is_none());
+    assert!(removed.get().is_none());
 
     a.start().await;
     assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use config::valid::{OspfVersion, Protocols};
 use fib::Origin;
-use runtime::Clock;
+use runtime::{Clock, watch};
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::Instant;
 
@@ -191,7 +190,7 @@ impl SupervisedDaemon {
             return false;
         };
         let why = match status.code() {
-            Some(_) => format!("exited with {status}: {}", *process.last_output.borrow()),
+            Some(_) => format!("exited with {status}: {}", *process.last_output.get()),
             None => format!("was terminated by {status}"),
         };
         self.fail(daemon, why, now);

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use runtime::Clock;
+use runtime::{Clock, watch};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
-use tokio::sync::watch;
 use types::Instant;
 
 /// Lines that one process may log in each [`WINDOW`].
@@ -28,7 +27,7 @@ pub(crate) async fn forward(
         if is_usage || message.is_empty() {
             continue;
         }
-        last.send_replace(message.to_owned());
+        last.send(message.to_owned());
         match limit.admit(clock.now()) {
             Some(0) => tracing::info!("{name}: {message}"),
             Some(lines_suppressed) => tracing::info!(lines_suppressed, "{name}: {message}"),
@@ -89,6 +88,6 @@ mod tests {
             Clock::start(),
         )
         .await;
-        assert_eq!(*last.borrow(), "staticd: invalid option -- 'f'");
+        assert_eq!(*last.get(), "staticd: invalid option -- 'f'");
     }
 }

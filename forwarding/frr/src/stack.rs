@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use fib::Origin;
 use routing::{Event, Progress};
-use runtime::{Clock, MailboxSender};
-use tokio::sync::watch;
+use runtime::{Clock, MailboxSender, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
@@ -121,9 +120,9 @@ impl Stack {
                     self.observe(observation, progress);
                 }
                 () = self.clock.wait_until(Some(poll_at)) => {
-                    let desired = desired.borrow().clone();
+                    let desired = desired.cloned();
                     self.reconcile(desired).await;
-                    status.send_replace(self.status());
+                    status.send(self.status());
                     poll_at = self.clock.now() + POLL_INTERVAL;
                 }
             }

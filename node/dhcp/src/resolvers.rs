@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use tokio::sync::watch;
+use runtime::watch;
 use wire::{Frame, Payload};
 
 pub(crate) const DNS_PORT: u16 = 53;
@@ -64,17 +64,17 @@ impl DnsTraffic {
     /// Notes a frame from the forwarder.
     pub fn outbound(&self, frame: &[u8]) {
         if response(frame).is_some() {
-            self.has_replied.send_replace(true);
+            self.has_replied.send(true);
         }
     }
 
     pub(crate) fn take_answers(&self) -> Answers {
-        self.answers.send_replace(Answers::default())
+        Answers::clone(&self.answers.replace(Answers::default()))
     }
 
     /// Whether the forwarder has answered a client since the last call.
     pub(crate) fn take_has_replied(&self) -> bool {
-        self.has_replied.send_replace(false)
+        *self.has_replied.replace(false)
     }
 }
 

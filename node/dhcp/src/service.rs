@@ -12,8 +12,7 @@ use std::sync::Arc;
 
 use config::valid::LeasedAddress;
 use runtime::mailbox::{MailboxSender, mailbox};
-use runtime::{Clock, Subsystem};
-use tokio::sync::watch;
+use runtime::{Clock, Subsystem, watch};
 use types::{DropReason, Giid, MacAddr};
 use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
 
@@ -55,12 +54,12 @@ pub struct Handle<N> {
 /// Loads the lease file and starts the services, which follow `plan`.
 pub fn start<N: Network>(
     settings: Settings,
-    plan: watch::Receiver<Arc<Plan>>,
+    plan: watch::Receiver<Plan>,
     network: N,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Handle<N> {
-    let store = Store::open(settings.file, settings.is_new, &plan.borrow(), clock);
+    let store = Store::open(settings.file, settings.is_new, &plan.get(), clock);
     let context = Arc::new(Context {
         network: Arc::new(network),
         plan,
@@ -204,21 +203,18 @@ impl<N: Network> Handle<N> {
 
     /// A snapshot of the services.
     pub fn status(&self) -> Status {
-        self.context.status.borrow().clone()
+        self.context.status.cloned()
     }
 
     /// Whether a resolver has answered since this node's DNS forwarder began to serve; `None` while it does not.
     pub fn has_resolver_answered(&self) -> Option<bool> {
-        self.context.status.borrow().has_resolver_answered
+        self.context.status.get().has_resolver_answered
     }
 
     /// The current alarm conditions.
     pub fn faults(&self) -> Vec<Fault> {
-        let write_error = self.context.store.write_error.borrow().clone();
-        self.context
-            .status
-            .borrow()
-            .faults(&self.plan(), write_error)
+        let write_error = self.context.store.write_error.cloned();
+        self.context.status.get().faults(&self.plan(), write_error)
     }
 
     /// The unexpired leases of the servers.

@@ -4,8 +4,8 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use runtime::Clock;
-use tokio::sync::{Mutex, Notify, watch};
+use runtime::{Clock, watch};
+use tokio::sync::{Mutex, Notify};
 
 use crate::file::{self, Uptime};
 use crate::plan::Plan;
@@ -88,7 +88,7 @@ impl Store {
                 .err()
                 .map(|error| format!("cannot write {path}: {error}"))
         };
-        self.write_error.send_replace(error);
+        self.write_error.send(error);
     }
 
     async fn read_again(&self) -> io::Result<()> {
@@ -218,11 +218,11 @@ mod tests {
         std::fs::create_dir(&obstacle).unwrap();
         grant(&a, 102).await;
         a.commit(&b).await;
-        assert!(a.write_error.borrow().is_some() && file::may_be_outdated(&a.path));
+        assert!(a.write_error.get().is_some() && file::may_be_outdated(&a.path));
         assert_eq!([&a, &b].map(on_disk), [1, 2]);
         std::fs::remove_dir(obstacle).unwrap();
         a.save().await;
-        assert!(a.write_error.borrow().is_none() && !file::may_be_outdated(&a.path));
+        assert!(a.write_error.get().is_none() && !file::may_be_outdated(&a.path));
         assert_eq!(on_disk(&a), 2);
     }
 
@@ -238,7 +238,7 @@ mod tests {
         assert!(
             store
                 .write_error
-                .borrow()
+                .cloned()
                 .as_ref()
                 .unwrap()
                 .contains("version 2")

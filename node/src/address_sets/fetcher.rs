@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use config::fetched::copy::Origin;
 use forwarding::PuntHandle;
-use runtime::Clock;
+use runtime::{Clock, watch};
 use session::policy::{RangeSet, address_key};
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use types::Instant;
 
@@ -35,7 +35,7 @@ const PARALLEL_LOOKUPS: usize = 32;
 /// Starts and stops the thread. It never returns.
 pub(super) async fn supervise(task: &AddressSetTask) {
     let state = &task.sets.state;
-    let should_run = || task.roles.is_active() && !state.borrow().sources.is_empty();
+    let should_run = || task.roles.is_active() && !state.get().sources.is_empty();
     loop {
         task.wait_for_sources().await;
         if !should_run() {
@@ -115,7 +115,7 @@ impl Fetcher {
         let mut tasks = BTreeMap::<Key, (Source, JoinSet<()>)>::new();
         loop {
             {
-                let state = changes.borrow_and_update();
+                let state = changes.get_and_update();
                 if state.resolvers != self.resolver.servers {
                     self.resolver.servers.clone_from(&state.resolvers);
                     tasks.clear();
@@ -177,7 +177,7 @@ impl Fetcher {
     async fn fetch_host(&self, key: &Key, name: &str, expiries: &mut Expiries) -> Result<Duration> {
         let _turn = self.lookups.acquire().await?;
         let (addresses, ttl) = self.resolver.resolve(name).await?;
-        let old = self.state.borrow().copies.get(key).cloned();
+        let old = self.state.get().copies.get(key).cloned();
         let old = old.map(|it| it.ranges).unwrap_or_default();
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {

@@ -62,7 +62,7 @@ pub(super) async fn keep(sets: &AddressSets) {
     // Unknown at first, because a copy may have changed since it was read.
     let mut stored = None;
     loop {
-        let copies = changes.borrow_and_update().copies.clone();
+        let copies = changes.get_and_update().copies.clone();
         let versions = copies
             .iter()
             .map(|(key, it)| (key.clone(), (it.origin.version, it.checksum)));

@@ -23,8 +23,8 @@ pub(crate) struct Fault {
 impl AddressSets {
     /// `None` for a set without a host name or URL.
     pub(crate) fn status(&self, name: &Name) -> Option<SetStatus> {
-        let merged = self.merged.borrow().0.get(name).cloned();
-        let state = self.state.borrow();
+        let merged = self.merged.get().0.get(name).cloned();
+        let state = self.state.get();
         let keys = state.sets.get(name)?;
         let has_list = matches!(keys.first(), Some(Key::List(_)));
         let timed = keys.iter().take(if has_list { 1 } else { keys.len() });
@@ -38,7 +38,7 @@ impl AddressSets {
     }
 
     pub(crate) fn faults(&self, now: Instant) -> Vec<Fault> {
-        faults(&self.state.borrow(), now)
+        faults(&self.state.get(), now)
     }
 }
 

@@ -26,7 +26,7 @@ impl AddressSets {
         let mut changes = self.state.subscribe();
         let next = async {
             loop {
-                let index = changes.borrow_and_update().index();
+                let index = changes.get_and_update().index();
                 let mut hasher = DefaultHasher::new();
                 index.hash(&mut hasher);
                 if known != Some(hasher.finish()) {
@@ -46,7 +46,7 @@ impl AddressSets {
     }
 
     fn find(&self, checksum: u64) -> Option<SetCopy> {
-        let state = self.state.borrow();
+        let state = self.state.get();
         let mut copies = state.copies.values();
         copies.find(|it| it.checksum == checksum).cloned()
     }

@@ -91,7 +91,7 @@ pub(super) type Copies = BTreeMap<Key, SetCopy>;
 /// The copies that each set consists of, with its list first.
 pub(super) type Sets = BTreeMap<Name, Vec<Key>>;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct State {
     pub(super) sets: Sets,
     pub(super) sources: BTreeMap<Key, Source>,

@@ -78,7 +78,7 @@ impl ops::FlowsPort for Api {
 
 /// The configuration that this node would run after the commit.
 fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result<Valid, ApiError> {
-    let running = ctx.running.borrow().clone();
+    let running = ctx.running.cloned();
     let base = &running.record.text;
     let mut text = candidate.map_or_else(|| base.clone(), |it| config::secrets::restore(it, base));
     let invalid = |problems: Vec<config::Problem>| {
@@ -104,7 +104,7 @@ pub(crate) fn compile(
     let (router, node) = located.map_err(|error| ApiError::Refused {
         reason: error.to_string(),
     })?;
-    let fetched = Arc::clone(&ctx.running.borrow().fetched);
+    let fetched = Arc::clone(&ctx.running.get().fetched);
     let process = ProcessParams {
         node: ctx.site.id,
         ..ProcessParams::OFFLINE
@@ -116,10 +116,7 @@ pub(crate) fn compile(
         node,
     );
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
-    let (now, intent) = (
-        ctx.routing.borrow().clone(),
-        RoutingIntent::of(router, node),
-    );
+    let (now, intent) = (ctx.routing.cloned(), RoutingIntent::of(router, node));
     let dependent = intent
         .dependent
         .iter()

@@ -47,7 +47,7 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &NodeSlot) -> Op
         ctx.view
             .records
             .snapshot
-            .borrow()
+            .get()
             .journal
             .entries_missing_from(known, MAX_JOURNAL_BATCH)
     };

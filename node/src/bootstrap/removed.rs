@@ -9,7 +9,7 @@ use config::bootstrap::Bootstrap;
 use identity::files;
 use raft::{Control, RemovalNotice};
 use raft_state::ControlState;
-use tokio::sync::watch;
+use runtime::watch;
 
 /// Exit status of a removed member. A process supervisor need not restart it.
 pub(crate) const EXIT_REMOVED: u8 = 8;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use config::valid::Node;
 use identity::files::Readers;
-use tokio::sync::watch;
+use runtime::watch;
 
 use super::running::{RunningConfig, copy};
 use crate::plan;

@@ -20,7 +20,7 @@ pub(crate) async fn watch(control: Control, clock: Clock) {
     let mut committed = control.watch();
     let mut deadline = Deadline::resume(&control.state(), clock.unix_millis(), clock.now());
     loop {
-        let state = committed.borrow_and_update().clone();
+        let state = committed.get_and_update();
         let ends_at = deadline.follow(&state, clock.now());
         if ends_at.is_some_and(|at| at <= clock.now())
             && let Some(command) = next_rollback_command(&state, clock.unix_millis())

@@ -6,8 +6,7 @@ use std::time::Duration;
 use config::Valid;
 use config::valid::Node;
 use forwarding::{DeviceError, InterfacePlan};
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 
 use super::running::RunningConfig;
 use crate::plan;
@@ -112,7 +111,7 @@ impl DeviceWatcher {
     }
 
     async fn update_redundancy_groups(&mut self) {
-        let running = self.running.borrow_and_update().clone();
+        let running = self.running.get_and_update();
         let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
         let (site, grouping) = (self.site.clone(), self.grouping.clone());
         // Device and socket system calls may block.
@@ -131,7 +130,7 @@ impl DeviceWatcher {
             data_plane.interfaces().kernel_conflicts()
         });
         match update.await {
-            Ok(found) => drop(self.kernel_addresses.send_replace(found)),
+            Ok(found) => drop(self.kernel_addresses.send(found)),
             Err(error) => tracing::error!(%error, "cannot update the VRRP interfaces"),
         }
     }

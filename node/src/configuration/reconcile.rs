@@ -11,8 +11,7 @@ use forwarding::ReconfigureError;
 use raft::Control;
 use raft_state::port_block::{PREASSIGNED, not_granted, preassigned};
 use raft_state::{ClusterGeneration, ControlState};
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 use types::{Instant, NodeId, Revision};
 
 use super::cache::ConfigCache;
@@ -68,7 +67,7 @@ pub(crate) struct Reconciler {
     pub(crate) roles: Roles,
     pub(crate) running: watch::Sender<RunningConfig>,
     pub(crate) leases: watch::Receiver<dhcp::Leases>,
-    pub(crate) fetched: watch::Receiver<Arc<Fetched>>,
+    pub(crate) fetched: watch::Receiver<Fetched>,
     pub(crate) apply_failure: Option<ApplyFailure>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
@@ -88,7 +87,7 @@ impl Reconciler {
             // iteration.
             let cluster_generation = self.control.cluster_generation().cluster_generation;
             let has_caught_up = self.control.has_caught_up();
-            let state = Arc::clone(&committed.borrow_and_update());
+            let state = committed.get_and_update();
             let now = self.clock.now();
             let ends_at = deadline
                 .follow(&state, now)
@@ -141,7 +140,7 @@ impl Reconciler {
         self.roles.apply_recorded_epochs(state);
         self.apply_committed(state, has_caught_up, is_overdue).await;
         self.apply_inputs().await;
-        let running = self.running.borrow().clone();
+        let running = self.running.cloned();
         let nodes = self.site.nodes();
         if nodes != self.nodes {
             assign_preassigned_blocks(&self.data_plane, &nodes, &self.site, &running);
@@ -173,9 +172,9 @@ impl Reconciler {
         is_overdue: bool,
     ) {
         let is_replaced = if is_overdue {
-            self.running.borrow().must_revert(state, has_caught_up)
+            self.running.get().must_revert(state, has_caught_up)
         } else {
-            self.running.borrow().is_replaced_by(state, has_caught_up)
+            self.running.get().is_replaced_by(state, has_caught_up)
         };
         if !is_replaced {
             self.apply_failure = None;
@@ -199,7 +198,7 @@ impl Reconciler {
         };
         if let Err(error) = outcome {
             self.roles
-                .expect_interfaces(&self.running.borrow().valid, &self.site);
+                .expect_interfaces(&self.running.get().valid, &self.site);
             let why = format!("{error:#}");
             if before.is_none_or(|before| before.why != why) {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
@@ -214,14 +213,14 @@ impl Reconciler {
     }
 
     fn has_new_inputs(&self) -> bool {
-        let fetched = Arc::clone(&self.fetched.borrow());
-        let running = self.running.borrow();
-        *self.leases.borrow() != running.leases || !Arc::ptr_eq(&fetched, &running.fetched)
+        let fetched = self.fetched.get();
+        let running = self.running.get();
+        *self.leases.get() != running.leases || !Arc::ptr_eq(&fetched, &running.fetched)
     }
 
     /// Applies the running revision again if a DHCP client's lease or a fetched address-set has changed.
     async fn apply_inputs(&self) {
-        let running = self.running.borrow().clone();
+        let running = self.running.cloned();
         if self.has_new_inputs()
             && let Err(error) = self.apply(running).await
         {
@@ -230,8 +229,8 @@ impl Reconciler {
     }
 
     async fn apply(&self, mut next: RunningConfig) -> anyhow::Result<()> {
-        next.leases.clone_from(&self.leases.borrow());
-        next.fetched = Arc::clone(&self.fetched.borrow());
+        next.leases.clone_from(&self.leases.get());
+        next.fetched = self.fetched.get();
         next.valid = if next.leases.is_empty() {
             Arc::clone(&next.committed)
         } else {
@@ -263,7 +262,7 @@ impl Reconciler {
         }
         assign_preassigned_blocks(&self.data_plane, &self.nodes, &self.site, &next);
         tracing::info!(%revision, unconfirmed = next.reverted.map(|it| it.0), "configuration applied");
-        self.running.send_replace(next);
+        self.running.send(next);
         Ok(())
     }
 }

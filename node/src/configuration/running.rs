@@ -11,8 +11,7 @@ use config::text_file::ReadError;
 use config::{Problem, Valid};
 use raft::{Control, Health, ProposeError};
 use raft_state::{ClusterGeneration, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::Revision;
 
 use super::cache::ConfigCache;
@@ -183,7 +182,7 @@ pub(crate) async fn obtain(
 ) -> Result<RunningConfig, ConfigurationError> {
     let mut control_state = control.watch();
     let proposal = match first {
-        Some(path) if control_state.borrow().config().is_none() => {
+        Some(path) if control_state.get().config().is_none() => {
             Some(checked_initial_config(path, site)?)
         }
         Some(_) | None => None,
@@ -229,7 +228,7 @@ fn is_equivalent(text: &str, committed: &str) -> bool {
 
 async fn wait_for_committed(
     control: &Control,
-    control_state: &mut watch::Receiver<Arc<ControlState>>,
+    control_state: &mut watch::Receiver<ControlState>,
     clock: Clock,
 ) -> Result<RunningConfig, ConfigurationError> {
     control_state
@@ -238,7 +237,7 @@ async fn wait_for_committed(
         .map_err(|_| ConfigurationError::ControlGroupStopped)?;
     wait_for_log_replay(control, clock).await;
     wait_for_catch_up(control, clock).await;
-    let state = Arc::clone(&control_state.borrow());
+    let state = control_state.get();
     let now = clock.now();
     let ends_at = Deadline::resume(&state, clock.unix_millis(), now).follow(&state, now);
     load(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ::dhcp::{DnsTraffic, Plan, query_source};
 use forwarding::{PuntHandle, PuntService, PuntSocket, PuntVerdict, Subscription, flow_of};
-use tokio::sync::watch;
+use runtime::watch;
 use types::{DropReason, Endpoint, MacAddr};
 use wire::{Frame, Payload, rewrite};
 
@@ -15,7 +15,7 @@ const ANSWERS: PuntVerdict = PuntVerdict::AcceptClass(1);
 pub(super) async fn carry(
     mut socket: PuntSocket,
     punt: PuntHandle,
-    mut plan: watch::Receiver<Arc<Plan>>,
+    mut plan: watch::Receiver<Plan>,
     traffic: DnsTraffic,
 ) {
     let mut packets = punt.subscribe(PuntService::Dns);
@@ -27,7 +27,7 @@ pub(super) async fn carry(
     loop {
         // Cancel safe: a frame is taken only when its branch wins.
         tokio::select! {
-            Ok(()) = plan.changed() => set_filter(&packets, Arc::clone(&plan.borrow_and_update())),
+            Ok(()) = plan.changed() => set_filter(&packets, plan.get_and_update()),
             mut punted = packets.next() => match address_to_forwarder(&mut punted.frame) {
                 Some(()) => {
                     traffic.inbound(&punted.frame);

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use ::dhcp::{Acknowledgement, DnsTraffic, Network, Peer, Plan, Task, Update};
 use forwarding::PuntSocket;
 use forwarding::io::port::Offload;
 use nix::net::if_::if_nametoindex;
-use tokio::sync::watch;
+use runtime::watch;
 use types::{DropReason, Giid, MacAddr};
 use wire::arp::Station;
 
@@ -22,7 +22,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct DataPlane {
     pub(super) handle: forwarding::Handle,
     pub(super) peer: PeerClient,
-    pub(super) plan: watch::Receiver<Arc<Plan>>,
+    pub(super) plan: watch::Receiver<Plan>,
     /// Opened for the first probe.
     pub(super) arp: OnceLock<ArpSocket>,
 }
@@ -90,7 +90,7 @@ impl Network for DataPlane {
     }
 
     fn probe_replies(&self) -> Vec<Station> {
-        let plan = Arc::clone(&self.plan.borrow());
+        let plan = self.plan.get();
         let topology = self.handle.punt().topology();
         let on_served_device = |(ifindex, sender): (u32, Station)| {
             let (giid, _) = plan

@@ -36,7 +36,7 @@ impl HealthMonitor {
         let mut contested = self.defend_addresses(statuses, memory, now);
         contested.extend(vrrpv2_routers(statuses, now));
         contested.extend(foreign_routers(statuses, now));
-        (contested, self.kernel_addresses.borrow().clone())
+        (contested, self.kernel_addresses.cloned())
     }
 
     /// Describes the hosts that claim a virtual address while this node is active, and defends the addresses by

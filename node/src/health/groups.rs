@@ -99,7 +99,7 @@ impl HealthMonitor {
             (None, Some(_)) => (self.site.id, self.site.node.as_str()),
             (Some(_), Some(_)) | (None, None) => return None,
         };
-        let running = self.running.borrow();
+        let running = self.running.get();
         let (router, _) = plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
         let configured = role.group_config(router)?;
         let state = self.cluster.control.state();

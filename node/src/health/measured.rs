@@ -1,7 +1,6 @@
 //! Combines the service report and the link checks into this node's measurements.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use ha::measured::{Impact, LinkFault, LinkFaultKind, Measurements, ServiceFault};
 use types::{Giid, Name};
@@ -25,7 +24,7 @@ pub(crate) struct ServiceReport {
 
 impl HealthMonitor {
     pub(super) fn measurements(&self) -> Measurements {
-        let (report, statuses) = (Arc::clone(&self.services.borrow()), self.roles.statuses());
+        let (report, statuses) = (self.services.get(), self.roles.statuses());
         let faults = report
             .faults
             .iter()

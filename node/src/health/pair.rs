@@ -44,7 +44,7 @@ impl HealthMonitor {
         let since_check = drift.at.map(|at| now.saturating_since(at));
         let verified_ago = drift.stats.comparison.verified_ago;
         // `traffic_faults` borrows it too, and nested borrows deadlock with a commit between them.
-        let valid = Arc::clone(&self.running.borrow().valid);
+        let valid = Arc::clone(&self.running.get().valid);
         NodeFacts {
             name: self.site.node.clone(),
             role: assessment.role,
@@ -68,7 +68,7 @@ impl HealthMonitor {
                 .collect(),
             conditions_failed: self
                 .conditions
-                .borrow()
+                .get()
                 .iter()
                 .filter(|it| it.tracked.reachability != NeighborReachability::Reached)
                 .map(|it| it.name.clone())
@@ -91,7 +91,7 @@ impl HealthMonitor {
             storage,
             has_waiting_candidates: self.cluster.control.cluster_generation().candidates_full,
             traffic: self.traffic_faults(&mut poll_state.drops, now),
-            routing: self.routing.borrow().faults.clone(),
+            routing: self.routing.get().faults.clone(),
         }
     }
 
@@ -169,7 +169,7 @@ impl HealthMonitor {
 
     /// The maintenance currently declared for the router or for either node.
     fn maintenance(&self) -> Vec<Maintenance> {
-        let running = self.running.borrow();
+        let running = self.running.get();
         let mut routers = running.valid.routers().iter();
         let mine = routers.find(|router| router.node(&self.site.node).is_some());
         let mode = mine.filter(|router| router.maintenance_mode);

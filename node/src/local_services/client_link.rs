@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result};
 use forwarding::{PuntHandle, PuntService, PuntSocket, Punted, flow_of};
 use ipnet::IpNet;
 use nix::sched::{CloneFlags, unshare};
+use runtime::watch;
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
-use tokio::sync::watch;
 use types::{DropReason, Endpoint, MacAddr, Protocol};
 use wire::{Frame, rewrite};
 
@@ -134,7 +134,7 @@ async fn carry(
         tokio::select! {
             biased;
             Ok(()) = open.changed() => {
-                let flows = open.borrow_and_update().clone();
+                let flows = open.get_and_update();
                 replies.set_filter(move |packet| {
                     let flow = flow_of(packet.ip);
                     (packet.is_local && flows.contains(&(flow.protocol, flow.src, flow.dst.port))).into()

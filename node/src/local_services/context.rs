@@ -8,8 +8,7 @@ use std::time::Duration;
 use config::Valid;
 use forwarding::PuntHandle;
 use forwarding::model::plan::Topology;
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::configuration::running::RunningConfig;
@@ -37,7 +36,7 @@ pub(super) struct Inputs {
 impl Context {
     /// Returns the current inputs and whether they differ from `seen`, which it updates.
     pub(super) fn inputs(&self, seen: &mut Option<Inputs>) -> (Inputs, bool) {
-        let valid = Arc::clone(&self.running.borrow().valid);
+        let valid = Arc::clone(&self.running.get().valid);
         let now = Inputs {
             valid,
             topology: self.punt.topology(),

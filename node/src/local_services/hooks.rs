@@ -11,9 +11,8 @@ use anyhow::{Context as _, anyhow, ensure};
 use config::bootstrap::{Hook, HookRole};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Pid, User};
-use runtime::Shutdown;
+use runtime::{Shutdown, watch};
 use tokio::process::{Child, Command};
-use tokio::sync::watch;
 
 use super::context::{Context, Status, ticker};
 

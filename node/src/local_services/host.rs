@@ -7,7 +7,7 @@ use std::time::Duration;
 use config::Valid;
 use config::valid::Node;
 use forwarding::PuntService;
-use tokio::sync::watch;
+use runtime::watch;
 use types::Instant;
 
 use super::context::{Context, Status, ticker};
@@ -82,7 +82,7 @@ async fn repair(node: &Node, link: &mut ServiceLink, status: &watch::Sender<Stat
     if let Err(error) = link.ensure().await {
         errors.insert(service_link::DEVICE.to_owned(), format!("{error:#}"));
     }
-    if !errors.is_empty() && errors != status.borrow().device_errors {
+    if !errors.is_empty() && errors != status.get().device_errors {
         tracing::error!(?errors, "cannot configure a link to Linux; retrying");
     }
     status.send_modify(|status| {

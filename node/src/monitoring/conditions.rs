@@ -1,6 +1,5 @@
 //! Evaluates this node's alarm conditions, named as in the alarm catalog.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::{AlarmKey, Condition, Reading};
@@ -41,7 +40,7 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
     found.check_services();
     found.check_routing();
     found.check_api_sessions();
-    if ctx.records.store_stats.borrow().is_dropping {
+    if ctx.records.store_stats.get().is_dropping {
         found.add_node_condition(
             "metrics-dropped",
             "",
@@ -57,7 +56,7 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
         found.add_router_condition(
             "unconfirmed-commit",
             &revision,
-            super::confirm::alarm_message(&ctx.running.borrow(), &revision, &until),
+            super::confirm::alarm_message(&ctx.running.get(), &revision, &until),
         );
     }
     found.all
@@ -151,7 +150,7 @@ impl ConditionList<'_> {
     /// Adds a condition for each failed check of the HA verdict. Both nodes evaluate the whole pair, so the alarm key
     /// names no node.
     fn check_verdict(&mut self) {
-        let mut failed = self.ctx.verdict.borrow().judgement.failed.clone();
+        let mut failed = self.ctx.verdict.get().judgement.failed.clone();
         failed.retain(|it| it.alarm.is_none());
         // No node is active while a starting node listens for other routers.
         let now = self.ctx.clock.now();
@@ -207,7 +206,7 @@ impl ConditionList<'_> {
                     self.add_node_condition("other-router-bfd", &other.device, message);
                 }
             }
-            let outlook = placement.borrow().next_action;
+            let outlook = placement.get().next_action;
             if matches!(outlook, NextAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
                 self.add_router_condition("role-held", group, message);
@@ -230,7 +229,7 @@ impl ConditionList<'_> {
 
     fn check_load(&mut self) {
         let (load, host, waiting) = {
-            let stats = self.ctx.thread_stats.borrow();
+            let stats = self.ctx.thread_stats.get();
             let delays = stats
                 .threads
                 .values()
@@ -291,7 +290,7 @@ impl ConditionList<'_> {
     }
 
     fn check_services(&mut self) {
-        let report = Arc::clone(&self.ctx.services.borrow());
+        let report = self.ctx.services.get();
         for fault in &report.faults {
             let is_of_router = super::services::OF_ROUTER.contains(&fault.kind.as_str());
             let add = if is_of_router {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use alarms::{
     AlarmEvaluator, Author, EntryPayload, EventNote, Journal, JournalView, SequenceParity, Topic,
 };
-use runtime::Mailbox;
-use tokio::sync::{oneshot, watch};
+use runtime::{Mailbox, watch};
+use tokio::sync::oneshot;
 use types::Instant;
 
 use super::Monitor;
@@ -170,7 +170,7 @@ impl JournalTask<'_> {
             .site
             .peer()
             .filter(|_| now - self.peer_replied_at < PEER_STALE_AFTER);
-        let picture = Arc::clone(&board.borrow().view);
+        let picture = Arc::clone(&board.get().view);
         for fact in self.evaluator.evaluate(
             &conditions,
             &picture,
@@ -238,7 +238,7 @@ async fn merge_peer_journal(ctx: &Monitor, mut journal: Journal) -> Journal {
 /// Periodically fetches the peer's journal entries that this node lacks.
 pub(crate) async fn follow_peer(ctx: &Monitor) {
     loop {
-        let known = ctx.view.records.snapshot.borrow().journal.version_vector();
+        let known = ctx.view.records.snapshot.get().journal.version_vector();
         let answer = ctx.peer.fetch_journal(known, PEER_POLL_INTERVAL).await;
         let is_behind = answer
             .as_ref()

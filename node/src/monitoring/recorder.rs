@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use archive::FrameBatch;
 use metrics::{Reading, Sampler, Series};
-use tokio::sync::watch;
+use runtime::watch;
 use types::retention::Tier;
 use types::stat::Metric;
 

@@ -56,7 +56,7 @@ pub(super) async fn run(view: &NodeView) {
         collector.management();
         let mut report = collector.report;
         report.faults.sort_by_key(|it| std::cmp::Reverse(it.impact));
-        view.services.send_replace(Arc::new(report));
+        view.services.send(report);
         view.clock.tick(POLL_INTERVAL).await;
     }
 }
@@ -98,10 +98,7 @@ impl Collector<'_> {
 
     /// Repeats the active node's faults on the standby, and after a takeover until this node could have found them.
     fn inherit(&mut self, (faults, until): &mut (Vec<ServiceFault>, Instant)) {
-        let (now, pair) = (
-            self.view.clock.now(),
-            self.view.verdict.borrow().pair.clone(),
-        );
+        let (now, pair) = (self.view.clock.now(), self.view.verdict.get().pair.clone());
         let peer = pair
             .as_ref()
             .and_then(|it| it.peer.as_ref()?.report.as_ref());
@@ -126,7 +123,7 @@ impl Collector<'_> {
             self.view.clock.now(),
             self.view.dhcp.has_resolver_answered(),
         );
-        let pair = self.view.verdict.borrow().pair.clone();
+        let pair = self.view.verdict.get().pair.clone();
         let peer = pair
             .as_ref()
             .and_then(|it| it.peer.as_ref()?.report.as_ref());
@@ -145,7 +142,7 @@ impl Collector<'_> {
 
     /// A host service is `expected` once either node has had a listener. Before that, it only opens a port.
     fn host(&mut self, expected: &mut BTreeSet<String>) {
-        let status = self.view.local_services.borrow().clone();
+        let status = self.view.local_services.cloned();
         for (device, error) in &status.device_errors {
             self.add(
                 Impact::Auxiliary,
@@ -157,7 +154,7 @@ impl Collector<'_> {
         for (group, error) in status.hook_errors {
             self.add(Impact::Warning, "hook-failed", &group, error);
         }
-        let pair = self.view.verdict.borrow().pair.clone();
+        let pair = self.view.verdict.get().pair.clone();
         let peer = pair
             .as_ref()
             .and_then(|it| it.peer.as_ref()?.report.as_ref()?.traffic.measured.as_ref());
@@ -192,7 +189,7 @@ impl Collector<'_> {
     }
 
     fn uplinks(&mut self) {
-        let next_hops = Arc::clone(&self.view.routing.borrow().routing.next_hops);
+        let next_hops = Arc::clone(&self.view.routing.get().routing.next_hops);
         // A standby's findings are adopted from its peer, or follow from its own links.
         let impact = if self.view.roles.is_active() {
             Impact::Shared

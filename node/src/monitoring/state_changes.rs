@@ -79,7 +79,7 @@ fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, Change)> {
         let seen = (Topic::Ha, format!("the {group} group"), state);
         all.push((seen, Change::Leader { group, leader }));
     }
-    let verdict = ctx.verdict.borrow().judgement.verdict.to_string();
+    let verdict = ctx.verdict.get().judgement.verdict.to_string();
     let seen = (Topic::Ha, "the verdict".to_owned(), format!("is {verdict}"));
     all.push((seen, Change::Verdict { verdict }));
     all

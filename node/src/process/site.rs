@@ -3,11 +3,9 @@
 //! Members come from the committed membership, or from `node.toml` until there is one. The peer can change,
 //! so callers look it up on each use or wait for a change.
 
-use std::sync::Arc;
-
 use config::bootstrap::Bootstrap;
 use raft::{Member, MemberKind, RosterView};
-use tokio::sync::watch;
+use runtime::watch;
 use types::{Name, NodeId};
 
 use super::maintenance_clock::MaintenanceClock;
@@ -23,7 +21,7 @@ pub(crate) struct NodeIdentity {
     pub(crate) id: NodeId,
     /// Shared by all tasks, so that they agree on when maintenance ends.
     pub(crate) maintenance_clock: MaintenanceClock,
-    members: watch::Receiver<Arc<RosterView>>,
+    members: watch::Receiver<RosterView>,
 }
 
 /// The other node of the pair. A replacement machine keeps the member ID; a node that joins again gets a new one.
@@ -35,7 +33,7 @@ pub(crate) struct Peer {
 
 impl NodeIdentity {
     /// Builds the identity from a validated `node.toml`. `members` follows the running cluster's membership.
-    pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<Arc<RosterView>>) -> Self {
+    pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<RosterView>) -> Self {
         Self {
             router: bootstrap.router.to_string(),
             node: bootstrap
@@ -50,18 +48,18 @@ impl NodeIdentity {
 
     /// The other node, while there is one.
     pub(crate) fn peer(&self) -> Option<Peer> {
-        peer(self.members.borrow().members(), self.id)
+        peer(self.members.get().members(), self.id)
     }
 
     /// The IDs of all router nodes, including this one and excluding the witness.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
-        let view = self.members.borrow();
+        let view = self.members.get();
         nodes(view.members()).map(|member| member.id).collect()
     }
 
     /// The name of a member.
     pub(crate) fn name(&self, id: NodeId) -> String {
-        let view = self.members.borrow();
+        let view = self.members.get();
         let found = view.get(id);
         found.map_or_else(|| format!("member {id}"), |member| member.name.to_string())
     }
@@ -69,7 +67,7 @@ impl NodeIdentity {
     /// Waits until the peer differs from `known`. Cancel safe.
     pub(crate) async fn wait_for_peer_change(&self, known: Option<&Peer>) {
         let mut members = self.members.clone();
-        let has_changed = |view: &Arc<RosterView>| peer(view.members(), self.id).as_ref() != known;
+        let has_changed = |view: &RosterView| peer(view.members(), self.id).as_ref() != known;
         if members.wait_for(has_changed).await.is_err() {
             // The Raft groups have stopped, so the membership can no longer change.
             std::future::pending::<()>().await;

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
 use forwarding::stats::sessions::Transport;
-use runtime::Clock;
+use runtime::{Clock, watch};
 use session::SessionBreakdown;
-use tokio::sync::watch;
 use types::stat::Family;
 use types::{Giid, Instant, Name, Protocol};
 
@@ -274,7 +273,7 @@ pub(crate) async fn follow(
     clock: Clock,
     data_plane: &forwarding::Handle,
     running: &watch::Receiver<RunningConfig>,
-    shares: &watch::Sender<Arc<TrafficSummary>>,
+    shares: &watch::Sender<TrafficSummary>,
 ) {
     let (mut samples, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
     loop {
@@ -285,11 +284,11 @@ pub(crate) async fn follow(
         let now = clock.now();
         samples.push_back((now - std::mem::replace(&mut last_at, now), look));
         samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
-        let valid = Arc::clone(&running.borrow().valid);
+        let valid = Arc::clone(&running.get().valid);
         let names = plan::locate(&valid, &site.router, &site.node)
             .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
-        let next = shares.borrow().next(&samples, &names.unwrap_or_default());
-        shares.send_replace(Arc::new(next));
+        let next = shares.get().next(&samples, &names.unwrap_or_default());
+        shares.send(next);
     }
 }
 

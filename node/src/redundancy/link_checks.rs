@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, NetworkInterface};
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 use types::{Giid, Instant};
 use vrrp::{Connectivity, LinkCheckPlan, NetworkPlan};
 
@@ -92,7 +91,7 @@ impl LinkCheckInputs {
 
     /// The shared devices to check; none on a single-node router.
     fn devices(&mut self) -> NetworksByDevice {
-        let valid = Arc::clone(&self.running.borrow_and_update().valid);
+        let valid = Arc::clone(&self.running.get_and_update().valid);
         let located = plan::locate(&valid, &self.site.router, &self.site.node).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
             return NetworksByDevice::new();

@@ -10,8 +10,7 @@ use ha::placement::{
 };
 use ha::verdict::NodeFacts;
 use raft::Control;
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 use types::{Instant, SwitchoverReason};
 use vrrp::{GroupStatus, NeighborReachability, StateName};
 
@@ -87,7 +86,7 @@ impl PlacementTask {
                 theirs.links_down = theirs.links_down.max(facts.local.links_down);
             }
             let next_action = placement.evaluate((policy, hold_time), &facts, self.clock.now());
-            let before = self.view.send_replace(PlacementStatus {
+            let before = self.view.replace(PlacementStatus {
                 policy,
                 next_action,
             });
@@ -154,7 +153,7 @@ impl PlacementTask {
     /// Whether the peer is isolated or misses advertisements on a network of this group; `None` without a current
     /// report from it.
     fn is_peer_not_receiving(&self) -> Option<bool> {
-        let pair = self.verdict.borrow().pair.clone()?;
+        let pair = self.verdict.get().pair.clone()?;
         let peer_facts = pair.peer.as_ref()?.report.as_ref()?;
         let group = pair.groups.iter().find(|it| it.name == self.role.name);
         if peer_facts
@@ -163,7 +162,7 @@ impl PlacementTask {
         {
             return Some(true);
         }
-        let running = self.running.borrow();
+        let running = self.running.get();
         let (router, here) =
             plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
         let mut devices =
@@ -187,7 +186,7 @@ impl PlacementTask {
     }
 
     fn policy(&self) -> (FailbackPolicy, Duration) {
-        let running = self.running.borrow();
+        let running = self.running.get();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         located
             .and_then(|(router, _)| plan::redundancy::revert(self.role.group_config(router)?))
@@ -195,7 +194,7 @@ impl PlacementTask {
     }
 
     fn facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
-        let verdict = self.verdict.borrow().clone();
+        let verdict = self.verdict.cloned();
         // Use only the peer's current report: after an outage it may have restarted with empty tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
         let peer_facts = peer.and_then(|peer| peer.report.as_ref());
@@ -277,7 +276,7 @@ impl PlacementTask {
 
     /// The peer's configured priority, without penalties.
     fn peer_base_priority(&self) -> EffectivePriority {
-        let running = self.running.borrow();
+        let running = self.running.get();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let priority = located.and_then(|(router, here)| {
             let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
@@ -292,7 +291,7 @@ impl PlacementTask {
     /// Whether the peer has all sessions and working interfaces. Missing advertisements do not count against it on
     /// links where this node is the isolated one.
     fn is_peer_fit(&self, status: &GroupStatus, peer_facts: &NodeFacts) -> bool {
-        let running = self.running.borrow();
+        let running = self.running.get();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let Some((router, here)) = located else {
             return false;

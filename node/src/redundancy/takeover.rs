@@ -4,8 +4,7 @@
 use ha::{Departure, Failover};
 use raft::Control;
 use raft_state::{ControlCommand, ControlOutcome};
-use runtime::{Clock, Mailbox, MailboxSender};
-use tokio::sync::watch;
+use runtime::{Clock, Mailbox, MailboxSender, watch};
 use types::{Epoch, GroupId, Name, NodeId};
 use vrrp::{Event, NeighborReachability, StateName, Transition};
 
@@ -46,7 +45,7 @@ impl RoleEventHandler {
                 }
                 Event::EpochRaised { from, to } => {
                     tracing::info!(%from, %to, "active under a newer epoch");
-                    self.role.send_replace(Some(to));
+                    self.role.send(Some(to));
                     self.record_new_epoch(to).await;
                 }
                 Event::Conflict {
@@ -120,7 +119,7 @@ impl RoleEventHandler {
         tracing::info!(%from, %to, %epoch, cause, group = %self.group.name, "redundancy group");
         self.event_log.transition((from, to), epoch, &cause);
         if to != StateName::Active {
-            self.role.send_replace(None);
+            self.role.send(None);
             if from == StateName::Active {
                 let departure = Departure {
                     epoch,
@@ -132,7 +131,7 @@ impl RoleEventHandler {
             }
             return;
         }
-        self.role.send_replace(Some(epoch));
+        self.role.send(Some(epoch));
         let reason = format::reason(&transition);
         // In a switchover, the peer's last message is its resignation.
         let resigned = reason
@@ -198,8 +197,8 @@ pub(crate) async fn record_roles(
     loop {
         // Propose only after catching up, because old state may lack the record. Read this flag before the role.
         let has_caught_up = control.has_caught_up();
-        let recorded = committed.borrow_and_update().role(&group);
-        let taken = *role.borrow_and_update();
+        let recorded = committed.get_and_update().role(&group);
+        let taken = *role.get_and_update();
         let missing = taken.filter(|taken| recorded.is_none_or(|role| role.epoch < *taken));
         let mut retry_at = missing.map(|_| clock.now() + RETRY_INTERVAL);
         if let Some(epoch) = missing.filter(|_| has_caught_up) {

@@ -4,12 +4,10 @@
 //! A condition is debounced like a tracked neighbour: it fails after three polls and recovers after ten or
 //! more.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Condition, Node, Placement, Router, Vrrp};
-use runtime::{Clock, Shutdown};
-use tokio::sync::watch;
+use runtime::{Clock, Shutdown, watch};
 use types::Instant;
 use vrrp::{NeighborPenaltyInput, PriorityPenalty, Tracker};
 
@@ -42,7 +40,7 @@ pub(crate) struct ConditionTracker {
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) verdict: watch::Receiver<HealthSnapshot>,
     pub(crate) routing: watch::Receiver<routing::RoutingSnapshot>,
-    pub(crate) services: watch::Receiver<Arc<ServiceReport>>,
+    pub(crate) services: watch::Receiver<ServiceReport>,
     pub(crate) statuses: watch::Sender<Vec<ConditionStatus>>,
 }
 
@@ -56,13 +54,13 @@ impl ConditionTracker {
         let mut failing_since = None;
         loop {
             let services = self.service_penalty(&mut failing_since);
-            let (running, mut found) = (self.running.borrow().clone(), Vec::new());
+            let (running, mut found) = (self.running.cloned(), Vec::new());
             if let Ok(here) = plan::locate(&running.valid, &self.site.router, &self.site.node) {
                 for (role, trackers) in &mut groups {
                     found.extend(self.poll_group(role, here, trackers, services));
                 }
             }
-            self.statuses.send_replace(found);
+            self.statuses.send(found);
             let now = self.clock.now();
             let trackers = groups.iter().flat_map(|(_, trackers)| trackers);
             let next = trackers
@@ -78,7 +76,7 @@ impl ConditionTracker {
 
     /// A single-node router has no penalty, because it cannot compare its services with those of another router.
     fn service_penalty(&self, failing_since: &mut Option<Instant>) -> PriorityPenalty {
-        let weight = ha::measured::penalty(&self.services.borrow().faults);
+        let weight = ha::measured::penalty(&self.services.get().faults);
         let (now, mut penalty) = (self.clock.now(), PriorityPenalty::default());
         *failing_since =
             (weight > 0 && self.site.peer().is_some()).then(|| failing_since.unwrap_or(now));
@@ -137,9 +135,9 @@ impl ConditionTracker {
 
     fn is_satisfied(&self, condition: &Condition, role: &Role, node: &Node) -> bool {
         match condition {
-            Condition::Routing => self.routing.borrow().is_ready,
+            Condition::Routing => self.routing.get().is_ready,
             Condition::Sessions => {
-                role.is_active() || self.verdict.borrow().assessment.has_all_state()
+                role.is_active() || self.verdict.get().assessment.has_all_state()
             }
             Condition::Interface(tracked) => {
                 let mut devices = node.device_interfaces.iter();
@@ -154,7 +152,7 @@ impl ConditionTracker {
 
     fn log_change(&self, found: &ConditionStatus) {
         let (ConditionStatus { group, name, .. }, standing) = (found, found.tracked.reachability);
-        let before = self.statuses.borrow();
+        let before = self.statuses.get();
         let before = before
             .iter()
             .find(|it| it.group == *group && it.name == *name);

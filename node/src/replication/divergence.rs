@@ -17,8 +17,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use raft::{MemberRole, StateGroup};
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::{Instant, PeerState, SwitchoverReason};
 
 use super::drift::DriftStatus;
@@ -131,7 +130,7 @@ impl DivergenceMonitor {
     }
 
     fn next_step(&mut self, evidence: &mut MismatchCounter) -> DivergenceAction {
-        let status = self.drift.borrow_and_update();
+        let status = self.drift.get_and_update();
         let Some(peer) = status.peer() else {
             return DivergenceAction::Wait;
         };

@@ -17,8 +17,8 @@ use ha::drift::{Precision, Suspect, TableEquality, compare, is_settled};
 use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
 use raft::{Cluster, Health, MemberRole};
 use raft_state::StateGeneration;
-use runtime::{Clock, MailboxSender, Shutdown};
-use tokio::sync::{oneshot, watch};
+use runtime::{Clock, MailboxSender, Shutdown, watch};
+use tokio::sync::oneshot;
 use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 
 use super::install::{AuditRequest, AuditResult};
@@ -172,7 +172,7 @@ impl Auditor {
             .install_lags
             .iter()
             .for_each(|lag| audit_state.inbound.sample(*lag));
-        let mut status = self.status.borrow().clone();
+        let mut status = self.status.cloned();
         let figures = &mut status.stats;
         let digests = (&audited.committed_digest, &table.digest);
         figures.comparison = audit_state.own.sample(digests.0, digests.1, precision, now);
@@ -211,7 +211,7 @@ impl Auditor {
         ) {
             status.stats.is_corrupt = !self.verify_checksums().await;
         }
-        self.status.send_replace(status);
+        self.status.send(status);
     }
 
     /// Summarizes the audited committed table. `generation` is the state generation read just before the audit.
@@ -244,7 +244,7 @@ impl Auditor {
         precision: Precision,
         now: Instant,
     ) -> Vec<Suspect> {
-        let oldest = self.status.borrow().outbound.lag.now;
+        let oldest = self.status.get().outbound.lag.now;
         let Some((_, suspects, at)) = &audit_state.listed else {
             return Vec::new();
         };
@@ -264,7 +264,7 @@ impl Auditor {
         let votes = state
             .member(self.site.id)
             .is_some_and(|member| member.role == MemberRole::Voter);
-        let status = self.status.borrow();
+        let status = self.status.get();
         let peer = self.site.peer();
         let peer = status
             .status_of(peer.as_ref())

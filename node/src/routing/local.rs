@@ -12,8 +12,7 @@ use forwarding::{InterfaceRole, RoutingPuntFilter};
 use frr::{DesiredState, Plan, PlanInputs, Stack, Status};
 use routing::{DependentRoute, Event, Rib};
 use runtime::mailbox::mailbox;
-use runtime::{Clock, Mailbox};
-use tokio::sync::watch;
+use runtime::{Clock, Mailbox, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
@@ -65,7 +64,7 @@ struct StackInstance {
 
 impl LocalStack {
     pub(super) fn status(&self) -> Status {
-        let status = self.run.as_ref().map(|run| run.status.borrow().clone());
+        let status = self.run.as_ref().map(|run| run.status.cloned());
         status.unwrap_or_default()
     }
 
@@ -314,7 +313,7 @@ impl StackInstance {
     fn needs_new_home(&mut self, usual: &Path) -> bool {
         let latest = self
             .status
-            .borrow()
+            .get()
             .daemons
             .values()
             .filter_map(|it| Some(it.last_failure.as_ref()?.0))

@@ -119,7 +119,7 @@ impl Monitor {
         standby.extend(&self.standby);
         self.peer.update(around, &next.probed, &standby);
         next.dead.extend(&self.peer.dead_gateways);
-        let routing = around.view.borrow().routing.clone();
+        let routing = around.view.get().routing.clone();
         let route = |target| {
             let dst = Endpoint::new(target, 0);
             let key = FlowKey {

@@ -76,7 +76,7 @@ pub(crate) struct SweepRecord {
 impl RoutingSnapshot {
     pub(super) fn of(router: &RoutingTask, learnt: Fib) -> Self {
         let (intent, here) = (&router.intent, router.local_stack.as_ref());
-        let before = router.ctx.view.borrow().clone();
+        let before = router.ctx.view.cloned();
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
             && before.learnt.checksum() == learnt.checksum()
             && before.dependent == router.dependent;

@@ -46,7 +46,7 @@ pub(crate) fn answer_events(ctx: &NodeView, filter: &EventFilter) -> Result<Even
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
-    let (picture, valid) = (Arc::clone(&ctx.records.snapshot.borrow().view), ctx.valid());
+    let (picture, valid) = (Arc::clone(&ctx.records.snapshot.get().view), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
     let from = filter.since.map_or(0, |since| {
         ctx.clock.unix_millis().saturating_sub(millis(since))
@@ -95,7 +95,7 @@ pub(crate) fn alarm_id(ctx: &NodeView, raised_by: &str, number: u64) -> String {
 
 /// All active alarms, sorted by descending severity and then oldest first.
 pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
-    let (board, valid) = (ctx.records.snapshot.borrow().clone(), ctx.valid());
+    let (board, valid) = (ctx.records.snapshot.cloned(), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
     let mut all: Vec<_> = board.view.alarms.iter().collect();
     all.sort_by_key(|(key, it)| {

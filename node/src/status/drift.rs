@@ -11,7 +11,7 @@ use super::NodeView;
 use crate::process::format::millis;
 
 pub(crate) fn answer_drift(ctx: &NodeView) -> HaDriftReply {
-    let status = ctx.drift.borrow().clone();
+    let status = ctx.drift.cloned();
     let here = ctx.site.node.as_str();
     let mut reply = HaDriftReply {
         collisions: status.collisions,

@@ -18,7 +18,7 @@ use crate::probe::ProbeDestination;
 pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
     let peer = ctx
         .verdict
-        .borrow()
+        .get()
         .pair
         .as_ref()
         .and_then(|facts| facts.peer.clone());
@@ -27,7 +27,7 @@ pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, Api
     } else {
         None
     };
-    let failed = ctx.verdict.borrow().judgement.failed.clone();
+    let failed = ctx.verdict.get().judgement.failed.clone();
     Ok(HaExplainReply {
         checks: failed_checks(ctx, failed),
         consequences: consequences(ctx, answers_on.as_ref())?,
@@ -49,7 +49,7 @@ fn consequences(
     ctx.roles
         .first()
         .ok_or(ApiError::NotYetAvailable { missing })?;
-    let verdict = ctx.verdict.borrow().clone();
+    let verdict = ctx.verdict.cloned();
     let missing = "verdict";
     let pair = verdict.pair.ok_or(ApiError::NotYetAvailable { missing })?;
     let is_unheard = verdict
@@ -93,7 +93,7 @@ fn consequences(
 
 /// Probes the peer's utility addresses on the shared interfaces, and returns the first device on which it replies.
 async fn peer_answers_on(ctx: &NodeView) -> Option<Name> {
-    let valid = ctx.running.borrow().valid.clone();
+    let valid = ctx.running.get().valid.clone();
     let (router, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
     let peer = router.node(ctx.site.peer()?.name.as_str())?;
     let clock = ctx.clock;

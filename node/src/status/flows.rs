@@ -161,7 +161,7 @@ pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
     SessionRecordsReply {
         overflowed: losses.overflowed,
         suppressed: losses.suppressed,
-        collectors: ctx.record_collectors.borrow().clone(),
+        collectors: ctx.record_collectors.cloned(),
         ..SessionRecordsReply::default()
     }
 }

@@ -39,7 +39,7 @@ pub(crate) async fn await_role_status(ctx: &NodeView) {
 }
 
 pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
-    let verdict = ctx.verdict.borrow().clone();
+    let verdict = ctx.verdict.cloned();
     let redundancy = ctx.roles.first_status();
     let recorded = ctx.cluster.control.state().highest_epoch();
     let statuses = ctx.roles.statuses();
@@ -48,7 +48,7 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
         .map(|status| status.epoch)
         .fold(recorded, Epoch::max);
     let reasons = verdict.assessment.reasons.iter();
-    let config_revision = ctx.running.borrow().revision.0;
+    let config_revision = ctx.running.get().revision.0;
     let has_peer = ctx.site.peer().is_some();
     HaReply {
         role: verdict.assessment.role.to_string(),
@@ -193,7 +193,7 @@ fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
                 failover_row(ctx, takeover, ctx.roles.label(role)),
             )
         };
-        all.extend(timelines.borrow().failovers().map(to_row));
+        all.extend(timelines.get().failovers().map(to_row));
     }
     all.sort_by_key(|(decided, _)| *decided);
     all.into_iter().map(|(_, takeover)| takeover).collect()

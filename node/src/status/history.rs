@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ha::Timeline;
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
-use tokio::sync::watch;
+use runtime::watch;
 
 use super::NodeView;
 use super::stats::stats;
@@ -38,7 +38,7 @@ pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
         let last = ours.find_map(|it| Some(takeover_report(it, it.takeover?, &state)));
         let missing = last.as_ref().and_then(|it| it.lost);
         let values = [
-            ("count", Some(timelines.borrow().takeovers())),
+            ("count", Some(timelines.get().takeovers())),
             ("detect-time", last.as_ref().map(|it| it.detected_us)),
             ("duration", last.as_ref().map(|it| it.programmed_us)),
             ("sessions-adopted", last.map(|it| it.sessions)),

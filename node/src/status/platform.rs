@@ -61,7 +61,7 @@ fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
 }
 
 fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
-    let running = ctx.running.borrow();
+    let running = ctx.running.get();
     let located = plan::locate(&running.valid, &ctx.site.router, &ctx.site.node);
     located.map_or_else(
         |_| String::new(),

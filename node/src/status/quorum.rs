@@ -45,7 +45,7 @@ pub(crate) fn describe_missing_entries(ctx: &NodeView, ahead_member: NodeId) -> 
 
 /// The quorum section of `show cluster`; `None` on a single-node router.
 pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
-    let view = ctx.quorum.borrow().clone()?;
+    let view = ctx.quorum.cloned()?;
     let cluster_generation = ctx.cluster.control.cluster_generation();
     let mut reasons: Vec<_> = storage_faults(ctx).into_iter().collect();
     reasons.extend(if cluster_generation.frozen {
@@ -119,7 +119,7 @@ pub(crate) fn quorum_error(ctx: &NodeView) -> Option<String> {
             "{why}; nothing was changed. Next: {STORAGE_ADVICE}"
         ));
     }
-    let view = ctx.quorum.borrow().clone()?;
+    let view = ctx.quorum.cloned()?;
     if !view.is_stalled() || has_quorum(ctx) || ctx.cluster.control.cluster_generation().frozen {
         return None;
     }
@@ -132,7 +132,7 @@ pub(crate) fn quorum_error(ctx: &NodeView) -> Option<String> {
 /// The recovery advice once the quorum is lost for longer than an election. `show cluster`, `show ha` and refused
 /// requests all use this text.
 pub(crate) fn advice_without_quorum(ctx: &NodeView) -> Option<String> {
-    let view = ctx.quorum.borrow().clone()?;
+    let view = ctx.quorum.cloned()?;
     view.is_stalled().then(|| recovery_advice(ctx, &view))
 }
 

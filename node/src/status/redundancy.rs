@@ -23,7 +23,7 @@ pub(crate) fn answer_redundancy_groups(ctx: &NodeView) -> RedundancyGroupsReply 
         groups: statuses
             .iter()
             .zip(&ctx.placements)
-            .map(|(status, placement)| redundancy_group(ctx, status, *placement.borrow()))
+            .map(|(status, placement)| redundancy_group(ctx, status, *placement.get()))
             .collect(),
         ..RedundancyGroupsReply::default()
     }
@@ -66,7 +66,7 @@ fn redundancy_group(
             .collect(),
         conditions: ctx
             .conditions
-            .borrow()
+            .get()
             .iter()
             .filter(|it| it.group == status.group)
             .map(condition)

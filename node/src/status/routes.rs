@@ -32,7 +32,7 @@ type ConfiguredRoute = (IpNet, Path, Option<String>);
 pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
     RouteTables {
-        view: ctx.routing.borrow().clone(),
+        view: ctx.routing.cloned(),
         tables: ctx.data_plane.routes().fib(),
         names: interfaces
             .map(|it| (it.giid, it.name.to_string()))
@@ -61,7 +61,7 @@ pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 pub(crate) fn route_update_stats(ctx: &NodeView) -> Vec<Stat> {
-    let updates = ctx.routing.borrow().updates;
+    let updates = ctx.routing.get().updates;
     let figures = [
         ("received add", count(updates.added)),
         ("received delete", count(updates.withdrawn)),

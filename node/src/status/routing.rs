@@ -18,7 +18,7 @@ const CONVERGED: &str = "converged";
 const HOLD_TIME: &str = "hold time";
 
 pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
-    let view = ctx.routing.borrow().clone();
+    let view = ctx.routing.cloned();
     let placement = view.intent.protocols.as_ref().map(|it| match it.placement {
         Placement::Active => "active".to_owned(),
         Placement::Both => "both".to_owned(),

@@ -12,7 +12,7 @@ use super::NodeView;
 use crate::routing::service_paths::PathStatus;
 
 pub(crate) fn answer_service_paths(ctx: &NodeView) -> ServicePathsReply {
-    let statuses = Arc::clone(&ctx.routing.borrow().service_paths);
+    let statuses = Arc::clone(&ctx.routing.get().service_paths);
     let names = interface_names(ctx);
     let mut paths: Vec<_> = statuses.iter().map(|it| describe(&names, it)).collect();
     let valid = ctx.valid();
@@ -43,7 +43,7 @@ pub(crate) fn answer_service_paths(ctx: &NodeView) -> ServicePathsReply {
 
 /// The subject and message of an alarm for each failed path.
 pub(crate) fn failed_paths(ctx: &NodeView) -> Vec<(String, String)> {
-    let statuses = Arc::clone(&ctx.routing.borrow().service_paths);
+    let statuses = Arc::clone(&ctx.routing.get().service_paths);
     let names = interface_names(ctx);
     let alarm = |status: &PathStatus| {
         let fault = status.fault?;

@@ -66,10 +66,10 @@ pub(crate) async fn answer_sessions(
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
     let (counts, all) = (
         ctx.data_plane.status().counts(),
-        ctx.records.traffic.borrow().all,
+        ctx.records.traffic.get().all,
     );
-    let arrivals = ctx.thread_stats.borrow().new_sessions_per_s;
-    let utilization = ctx.thread_stats.borrow().load.average;
+    let arrivals = ctx.thread_stats.get().new_sessions_per_s;
+    let utilization = ctx.thread_stats.get().load.average;
     let figures = [
         ("bandwidth", Some(all.received.all + all.transmitted.all)),
         (
@@ -97,7 +97,7 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
 pub(crate) fn share_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
     ctx.records
         .traffic
-        .borrow()
+        .get()
         .of(family)
         .flat_map(of_share)
         .collect()

@@ -45,10 +45,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
         Family::Alarms => alarm_stats(ctx),
         Family::Audit => stats(
             &[],
-            [(
-                "events produced",
-                count(ctx.records.snapshot.borrow().audited),
-            )],
+            [("events produced", count(ctx.records.snapshot.get().audited))],
         ),
         Family::Config => config_stats(ctx),
         Family::Metadata => metadata_stats(ctx),
@@ -93,7 +90,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
             .flat_map(|it| otlp_signal_stats(it, ctx.exporter.counts(it)))
             .collect(),
         Family::Store => {
-            let kept = *ctx.records.store_stats.borrow();
+            let kept = *ctx.records.store_stats.get();
             stats(
                 &[],
                 [
@@ -111,7 +108,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
 }
 
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
-    let picture = Arc::clone(&ctx.records.snapshot.borrow().view);
+    let picture = Arc::clone(&ctx.records.snapshot.get().view);
     let of = |(word, severity): &(&str, Severity)| {
         let keys = picture.alarms.keys();
         let active = keys.filter(|key| AlarmDefinition::of(&key.kind).severity == *severity);
@@ -128,14 +125,14 @@ fn config_stats(ctx: &NodeView) -> Vec<Stat> {
         ),
         (
             "running-revision",
-            count(ctx.running.borrow().record.revision.0),
+            count(ctx.running.get().record.revision.0),
         ),
     ];
     stats(&[], values)
 }
 
 fn pair_stats(ctx: &NodeView) -> Vec<Stat> {
-    let verdict = ctx.verdict.borrow();
+    let verdict = ctx.verdict.get();
     let values = [
         ("active", flag(ctx.roles.is_active())),
         (
@@ -185,7 +182,7 @@ fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
             count(ctx.data_plane.status().counts().installed),
         ),
         ("dropped", count(ctx.cluster.state.refused())),
-        ("lag", count(millis(ctx.verdict.borrow().lag))),
+        ("lag", count(millis(ctx.verdict.get().lag))),
         (
             "pending",
             ctx.cluster
@@ -213,7 +210,7 @@ fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 fn host_stats(ctx: &NodeView) -> Vec<Stat> {
-    let host = ctx.thread_stats.borrow().host;
+    let host = ctx.thread_stats.get().host;
     let disk = answer_ha(ctx).storage.filter(|disk| disk.total_bytes > 0);
     let values = [
         ("cpu usage", host.cpu),

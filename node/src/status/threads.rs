@@ -15,7 +15,7 @@ const PIPELINE_LABEL: &str = "SessionPipeline";
 const SERVICE_AREA_LABEL: &str = "Service Area";
 
 pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
-    let stats = ctx.thread_stats.borrow();
+    let stats = ctx.thread_stats.get();
     let processors = ctx.data_plane.status().processors().into_iter();
     let processors = processors.map(|processor| {
         let thread = stats.threads.get(processor.thread);
@@ -45,7 +45,7 @@ pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
 }
 
 pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
-    let stats = ctx.thread_stats.borrow();
+    let stats = ctx.thread_stats.get();
     let each = stats
         .threads
         .iter()
@@ -56,7 +56,7 @@ pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
-    let stats = ctx.thread_stats.borrow();
+    let stats = ctx.thread_stats.get();
     let processors = stats
         .threads
         .iter()

@@ -29,7 +29,7 @@ pub(crate) fn all_measures(ctx: &Telemetry) -> Vec<Measure> {
         ha_measures(&ctx.view),
         routing_measures(&ctx.view),
         service_measures(&ctx.view),
-        ctx.machine.borrow().clone(),
+        ctx.machine.cloned(),
         ctx.view.exporter.measures(),
         ctx.tally.measures(),
     ]

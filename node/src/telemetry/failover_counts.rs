@@ -58,7 +58,7 @@ impl Counted {
             );
         };
         for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
-            let timelines = timelines.borrow();
+            let timelines = timelines.get();
             for (takeover, reason) in timelines
                 .failovers()
                 .filter_map(|it| Some((it, it.reason?)))

@@ -110,7 +110,7 @@ impl FailoverTrace<'_> {
         let timeline = groups
             .find(|(role, _)| role.name == self.taken.group)?
             .1
-            .borrow();
+            .get();
         let failover = timeline
             .failovers()
             .find(|it| it.epoch == self.taken.epoch)?;
@@ -239,10 +239,7 @@ impl FailoverTrace<'_> {
 /// Looks up the reason for a role change that this process made. The control group's record has only the cause as text.
 pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<FailoverReason> {
     let mut groups = ctx.view.roles.iter().zip(&ctx.view.timelines);
-    let timelines = groups
-        .find(|(role, _)| role.name == change.group)?
-        .1
-        .borrow();
+    let timelines = groups.find(|(role, _)| role.name == change.group)?.1.get();
     match change.takeover {
         Some(_) => {
             timelines

@@ -7,8 +7,7 @@ use anyhow::Context as _;
 use ha::Timeline;
 use ha::quorum_policy::QuorumLossPolicy;
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, MailboxSender, Subsystem};
-use tokio::sync::watch;
+use runtime::{Mailbox, MailboxSender, Subsystem, watch};
 
 use super::SharedHandles;
 use crate::api::Api;
@@ -141,7 +140,7 @@ fn start_tracking(
         &watch::Receiver<HealthSnapshot>,
     ),
     routing: &watch::Receiver<crate::routing::RoutingSnapshot>,
-    services: &watch::Sender<Arc<ServiceReport>>,
+    services: &watch::Sender<ServiceReport>,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<watch::Receiver<Vec<ConditionStatus>>> {
     start_link_checks(parts, running.clone(), subsystem);

@@ -1,7 +1,6 @@
 //! Starts the DHCP and DNS services.
 
-use runtime::Subsystem;
-use tokio::sync::watch;
+use runtime::{Subsystem, watch};
 use types::{Instant, Revision};
 
 use super::SharedHandles;
@@ -14,7 +13,7 @@ pub(super) fn start(
     running: &watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
 ) -> Dhcp {
-    let record = running.borrow().record.clone();
+    let record = running.get().record.clone();
     let started_ms = parts.clock.unix_nanos(Instant::START) / 1_000_000;
     let is_first_start = record.revision == Revision(1) && record.at_unix_ms >= started_ms;
     let settings = ::dhcp::Settings {

@@ -2,8 +2,7 @@
 
 use ha::Timeline;
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, MailboxSender, Subsystem};
-use tokio::sync::watch;
+use runtime::{Mailbox, MailboxSender, Subsystem, watch};
 use types::Instant;
 
 use super::SharedHandles;

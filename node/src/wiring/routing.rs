@@ -2,8 +2,7 @@
 
 use anyhow::Context as _;
 use runtime::mailbox::mailbox;
-use runtime::{MailboxSender, Subsystem};
-use tokio::sync::watch;
+use runtime::{MailboxSender, Subsystem, watch};
 
 use super::SharedHandles;
 use crate::configuration::running::RunningConfig;

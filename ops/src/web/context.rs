@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use recovery::{Close, ConnectionId, Event, HubStats};
-use runtime::{Clock, MailboxSender};
-use tokio::sync::{oneshot, watch};
+use runtime::{Clock, MailboxSender, watch};
+use tokio::sync::oneshot;
 
 use super::port::{Settings, WebPort};
 use crate::backend::slot::NodeSlot;
@@ -13,7 +13,7 @@ use crate::backend::slot::NodeSlot;
 /// Counts the REST calls in progress: each call holds a receiver of this channel.
 pub(super) type CallCounter = watch::Sender<()>;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Status {
     pub(super) driver: Option<MailboxSender<DriverMessage>>,
     pub(super) hub_stats: HubStats,
@@ -26,7 +26,7 @@ pub(super) struct Context {
     pub(super) port: Arc<dyn WebPort>,
     pub(super) slot: NodeSlot,
     pub(super) clock: Clock,
-    pub(super) settings: watch::Receiver<Arc<Settings>>,
+    pub(super) settings: watch::Receiver<Settings>,
     pub(super) driver: MailboxSender<DriverMessage>,
     /// Each open WebSocket holds a receiver of this channel, so that shutdown can wait for the last one to close.
     pub(super) sockets: watch::Sender<()>,
@@ -35,7 +35,7 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn settings(&self) -> Arc<Settings> {
-        Arc::clone(&self.settings.borrow())
+        self.settings.get()
     }
 }
 

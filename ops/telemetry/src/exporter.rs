@@ -6,8 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use opentelemetry_sdk::trace::SpanData;
 use parking_lot::Mutex;
-use runtime::Clock;
-use tokio::sync::{Notify, watch};
+use runtime::{Clock, watch};
+use tokio::sync::Notify;
 use types::{DurationHistogram, Instant};
 
 use crate::queue::{MAX_QUEUED_ITEMS, Queue, QueuedRequest, TARGET_REQUEST_BYTES};
@@ -56,7 +56,7 @@ impl Exporter {
     pub fn configure(&self, collectors: Collectors, resource: Resource) {
         let mut state = self.0.state.lock();
         state.resource = Arc::new(resource);
-        if *self.0.collectors.borrow() == collectors {
+        if *self.0.collectors.get() == collectors {
             return;
         }
         for signal in Signal::ALL
@@ -68,17 +68,17 @@ impl Exporter {
         state.retrying.clear();
         state.logged_at.clear();
         state.rejection = None;
-        self.0.collectors.send_replace(collectors);
+        self.0.collectors.send(collectors);
     }
 
     /// Whether `signal` has a collector.
     pub fn exports(&self, signal: Signal) -> bool {
-        self.0.collectors.borrow().contains_key(&signal)
+        self.0.collectors.get().contains_key(&signal)
     }
 
     /// Whether any signal has a collector.
     pub fn is_enabled(&self) -> bool {
-        !self.0.collectors.borrow().is_empty()
+        !self.0.collectors.get().is_empty()
     }
 
     /// Queues `spans` for export.
@@ -233,7 +233,7 @@ impl Exporter {
             signal,
             pieces,
         };
-        let collector = self.0.collectors.borrow().get(&signal).cloned();
+        let collector = self.0.collectors.get().get(&signal).cloned();
         let Some(collector) = collector.filter(|_| !request.pieces.is_empty()) else {
             self.0.state.lock().retrying.remove(&signal);
             return Ok(());

@@ -73,7 +73,12 @@ impl Clock {
 
     /// Waits for about one `period`, until a multiple of it. Tasks that poll this way share their wake-ups.
     pub async fn tick(&self, period: Duration) {
-        self.wait_until(Some(next_tick(self.now(), period))).await;
+        self.wait_until(Some(self.next_tick(period))).await;
+    }
+
+    /// Returns the time at which [`Clock::tick`] would return.
+    pub fn next_tick(&self, period: Duration) -> Instant {
+        next_tick(self.now(), period)
     }
 
     /// Time left until `deadline`; zero when it has passed.

@@ -1,12 +1,15 @@
-//! Shared operating-system support: the clock, supervised tasks and threads, and bounded queues.
+//! Shared operating-system support: the clock, actors and their channels, and supervised tasks and threads.
 
+pub mod actor;
 pub mod clock;
 pub mod mailbox;
 pub mod resident;
 pub mod scheduling;
 pub mod subsystem;
 pub mod trace;
+pub mod watch;
 
+pub use actor::{Actor, Actors};
 pub use clock::Clock;
 pub use mailbox::{Mailbox, MailboxSender};
 pub use subsystem::{Shutdown, Subsystem, SubsystemEnd};

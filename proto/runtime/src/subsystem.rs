@@ -6,8 +6,9 @@
 use std::future::Future;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::task::JoinSet;
+
+use crate::{Actor, Actors, Clock, watch};
 
 /// The shutdown signal that a subsystem gives to its tasks and threads.
 #[derive(Clone, Debug)]
@@ -22,7 +23,7 @@ impl Shutdown {
 
     /// Whether shutdown has been requested; for threads, which poll.
     pub fn is_requested(&self) -> bool {
-        *self.0.borrow() || self.0.has_changed().is_err()
+        *self.0.get() || self.0.has_changed().is_err()
     }
 }
 
@@ -36,28 +37,29 @@ pub struct SubsystemEnd {
 }
 
 /// A set of named tasks and threads that share one shutdown signal.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Subsystem {
+    actors: Actors,
     stop: watch::Sender<bool>,
     parts: JoinSet<SubsystemEnd>,
     /// The names of the tasks and threads that have not been joined yet.
     names: Vec<&'static str>,
 }
 
-impl Default for Subsystem {
-    fn default() -> Self {
-        Self {
-            stop: watch::Sender::new(false),
-            parts: JoinSet::new(),
-            names: Vec::new(),
-        }
-    }
-}
-
 impl Subsystem {
     /// Returns a shutdown signal for a task or thread that is started separately.
     pub fn shutdown(&self) -> Shutdown {
         Shutdown(self.stop.subscribe())
+    }
+
+    /// Returns the handle that reports the health of this subsystem's actors.
+    pub fn actors(&self) -> Actors {
+        self.actors.clone()
+    }
+
+    /// Runs `actor` on the current tokio runtime.
+    pub fn spawn_actor(&mut self, name: &'static str, clock: Clock, actor: impl Actor) {
+        self.spawn(name, self.actors.run(name, clock, actor, self.shutdown()));
     }
 
     /// Runs `task` on the current tokio runtime.
@@ -112,7 +114,7 @@ impl Subsystem {
     /// Signals shutdown and waits up to `timeout` for all tasks and threads, then aborts the remaining tasks. Returns
     /// the names of those that did not end in time.
     pub async fn stop(mut self, timeout: Duration) -> Vec<&'static str> {
-        self.stop.send_replace(true);
+        self.stop.send(true);
         let drained = async { while self.first_end().await.is_some() {} };
         if tokio::time::timeout(timeout, drained).await.is_err() {
             self.parts.abort_all();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
-use tokio::sync::watch;
+use runtime::watch;
 use types::Instant;
 
 use super::health::Health;
@@ -48,25 +48,25 @@ impl<G: Group> Default for InstanceSlot<G> {
 impl<G: Group> InstanceSlot<G> {
     /// The current instance, if one is running.
     pub(crate) fn running(&self) -> Option<RaftInstance<G>> {
-        self.current.borrow().clone()
+        self.current.cloned()
     }
 
     /// Replaces or clears the current instance, and resets the recorded leader contact and commit index.
     pub(crate) fn set(&self, running: Option<RaftInstance<G>>) {
         self.leader_last_seen.store(0, Ordering::Relaxed);
         self.leader_commit.store(0, Ordering::Relaxed);
-        self.current.send_replace(running);
+        self.current.send(running);
     }
 
     /// Marks the group as permanently stopped on this member, with a `reason` for the operator.
     pub(crate) fn stop(&self, reason: String) {
-        self.stopped.send_replace(Some(reason));
+        self.stopped.send(Some(reason));
         self.set(None);
     }
 
     /// The reason why the group has stopped on this member, if it has.
     pub(crate) fn stopped(&self) -> Option<String> {
-        self.stopped.borrow().clone()
+        self.stopped.cloned()
     }
 
     /// Records a message from the leader at `now`.

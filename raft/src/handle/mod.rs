@@ -13,7 +13,8 @@ use raft_state::{
     ClusterGeneration, ClusterState, ControlCommand, ControlOutcome, ControlState,
     ForcedQuorumReason, Incarnation, Versioned,
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use runtime::watch;
+use tokio::sync::{mpsc, oneshot};
 use types::{
     Epoch, Instant, MembershipVersion, NeighborRecord, NodeId, SessionChange, SessionId,
     ShardDigest,
@@ -44,7 +45,7 @@ pub struct Control {
     pub(crate) local: Arc<LocalState>,
     pub(crate) peers: Peers,
     pub(crate) slot: Arc<InstanceSlot<ControlGroup>>,
-    pub(crate) committed: watch::Receiver<Arc<ControlState>>,
+    pub(crate) committed: watch::Receiver<ControlState>,
     pub(crate) proposals: ProposalQueue<ControlGroup>,
     pub(crate) force_quorum_requests: mpsc::Sender<ForceQuorumRequest>,
     pub(crate) cluster_generation: watch::Receiver<ClusterGenerationStatus>,
@@ -109,7 +110,7 @@ impl Control {
     /// Whether the other node has lost its store after committing alone in a later cluster generation. It joins this
     /// node only after an operator forces quorum here, which abandons those commits.
     pub fn peer_lost_later_generation(&self) -> bool {
-        let cluster_generation = self.cluster_generation.borrow().cluster_generation;
+        let cluster_generation = self.cluster_generation.get().cluster_generation;
         cluster_generation
             .is_some_and(|cluster_generation| self.local.peer_lost_data_beyond(cluster_generation))
     }
@@ -121,12 +122,12 @@ impl Control {
 
     /// The health of this member's durable store.
     pub fn storage(&self) -> StorageHealth {
-        self.storage.borrow().clone()
+        self.storage.cloned()
     }
 
     /// This member's cluster generation and step-down state.
     pub fn cluster_generation(&self) -> ClusterGenerationStatus {
-        self.cluster_generation.borrow().clone()
+        self.cluster_generation.cloned()
     }
 
     /// The member list and its membership version; empty until a list is committed. While this member replays the log,
@@ -141,18 +142,14 @@ impl Control {
 
     /// Subscribes to the member list: that of `node.toml` until one is committed. It is updated before the same change
     /// appears in [`Control::watch`].
-    pub fn members(&self) -> watch::Receiver<Arc<RosterView>> {
+    pub fn members(&self) -> watch::Receiver<RosterView> {
         self.local.roster.watch()
     }
 
     /// Sets the member addresses that the HA heartbeats report as unreachable. Connections to them are closed at once
     /// if the member has another working address.
     pub fn set_unreachable_addresses(&self, addresses: BTreeSet<IpAddr>) {
-        self.local.unreachable_addresses.send_if_modified(|known| {
-            let has_changed = *known != addresses;
-            *known = addresses;
-            has_changed
-        });
+        self.local.unreachable_addresses.send_if_changed(addresses);
     }
 
     /// A message that says why this member has not joined the control group yet, and what an operator can do; `None`
@@ -175,13 +172,13 @@ impl Control {
     }
 
     /// Subscribes to the latest committed control state on this member.
-    pub fn watch(&self) -> watch::Receiver<Arc<ControlState>> {
+    pub fn watch(&self) -> watch::Receiver<ControlState> {
         self.committed.clone()
     }
 
     /// The latest committed control state on this member.
     pub fn state(&self) -> Arc<ControlState> {
-        Arc::clone(&self.committed.borrow())
+        self.committed.get()
     }
 
     /// Whether [`Control::state`] is the committed state of the current cluster generation, rather than older state
@@ -194,9 +191,9 @@ impl Control {
     /// The status of the control group.
     pub fn status(&self) -> GroupStatus {
         let timeout = leader_timeout(self.local.timing.control.election_max);
-        let checksum = self.committed.borrow().checksum();
+        let checksum = self.committed.get().checksum();
         let status = status::collect(&self.slot, &self.local, timeout, checksum);
-        let fault = self.storage.borrow().fault(self.local.clock.now());
+        let fault = self.storage.get().fault(self.local.clock.now());
         status.with_storage_fault(self.local.member.id, fault)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fib::Fib;
 use raft_state::{CommittedRoutes, StateCommand};
-use tokio::sync::watch;
+use runtime::watch;
 
 use super::StateGroup;
 
@@ -32,7 +32,7 @@ impl StateGroup {
     pub async fn replicate_routes(self, mut wanted: watch::Receiver<Option<Fib>>) {
         let mut rotation = 0_u8;
         loop {
-            let table = wanted.borrow_and_update().clone();
+            let table = Option::clone(&wanted.get_and_update());
             let Some(table) = table else {
                 match wanted.changed().await {
                     Ok(()) => continue,

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use tokio::sync::watch;
+use runtime::watch;
 
 use crate::group::{Group, LogPosition, position, stable_voters};
 use crate::store::{RaftHandle, SyncPosition};

@@ -9,8 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto::raft::HelloReply;
 use raft_state::{ClusterGeneration, Incarnation};
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::{ClusterVersion, Instant, NodeId};
 
 use super::acknowledged::Acknowledged;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use raft_state::{CertificateRecord, CertificateStatus, MemberRecord, Members, MembershipState};
-use tokio::sync::watch;
+use runtime::watch;
 use types::{Fingerprint, MembershipVersion, NodeId};
 
 use super::removal::RemovalNotice;
@@ -19,11 +19,11 @@ pub(crate) struct Roster {
     seeds: Vec<Member>,
     /// The membership version of `seeds`.
     seed_version: MembershipVersion,
-    view: watch::Sender<Arc<RosterView>>,
+    view: watch::Sender<RosterView>,
 }
 
 /// An immutable snapshot of the member list.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RosterView {
     members: Vec<Member>,
     list: Members,
@@ -35,11 +35,11 @@ impl Roster {
     /// Creates a roster from `seeds`, which are sorted by ID and were committed at the membership `version`.
     pub(crate) fn new(seeds: Vec<Member>, version: MembershipVersion) -> Self {
         Self {
-            view: watch::Sender::new(Arc::new(RosterView {
+            view: watch::Sender::new(RosterView {
                 members: seeds.clone(),
                 list: Members::default(),
                 version,
-            })),
+            }),
             seeds,
             seed_version: version,
         }
@@ -59,11 +59,11 @@ impl Roster {
             } else {
                 list.iter().map(member).collect()
             };
-            *now = Arc::new(RosterView {
+            *now = RosterView {
                 members,
                 list: list.clone(),
                 version,
-            });
+            };
             true
         });
     }
@@ -78,11 +78,7 @@ impl Roster {
         self.view.send_if_modified(|now| {
             let is_ahead = now.version > start;
             if is_ahead {
-                *now = Arc::new(RosterView {
-                    members: now.members.clone(),
-                    list: now.list.clone(),
-                    version: start,
-                });
+                now.version = start;
             }
             is_ahead
         });
@@ -90,16 +86,16 @@ impl Roster {
 
     /// The membership version from `node.toml`, while the current list still has that version.
     pub(crate) fn seed_version_if_current(&self) -> Option<MembershipVersion> {
-        Some(self.seed_version).filter(|seed_version| *seed_version == self.view.borrow().version)
+        Some(self.seed_version).filter(|seed_version| *seed_version == self.view.get().version)
     }
 
     /// The current member list.
     pub(crate) fn current(&self) -> Arc<RosterView> {
-        Arc::clone(&self.view.borrow())
+        self.view.get()
     }
 
     /// Subscribes to the latest member list.
-    pub(crate) fn watch(&self) -> watch::Receiver<Arc<RosterView>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<RosterView> {
         self.view.subscribe()
     }
 }
@@ -283,7 +279,7 @@ mod tests {
         let mut watched = roster.watch();
         let mut update = || {
             let has_changed = watched.has_changed().unwrap();
-            let ids = watched.borrow_and_update();
+            let ids = watched.get_and_update();
             let ids = ids.members().iter().map(|member| member.id.0);
             has_changed.then(|| ids.collect::<Vec<_>>())
         };

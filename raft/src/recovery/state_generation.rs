@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_state::{ClusterState, ControlCommand, ControlState, StateGeneration};
-use tokio::sync::watch;
+use runtime::watch;
 use types::{Instant, NodeId};
 
 use crate::consensus::health::Health;
@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct StateGroupSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) state: Proposer<MemoryGroup>,
-    pub(crate) committed: watch::Receiver<Arc<ControlState>>,
+    pub(crate) committed: watch::Receiver<ControlState>,
     pub(crate) hub: Arc<ChangeHub>,
     pub(crate) pending: Arc<PendingChanges>,
     /// The number of generations started because of a stalled join, since the other node was last a voter.
@@ -58,7 +58,7 @@ impl StateGroupSupervisor {
         let mut carried = ClusterState::default();
         let mut unhealthy_since = self.now();
         loop {
-            let state_generation = self.committed.borrow_and_update().state_generation();
+            let state_generation = self.committed.get_and_update().state_generation();
             let Some(state_generation) = state_generation else {
                 let unhealthy_for = self.now() - unhealthy_since;
                 self.propose_if_due(None, false, unhealthy_for).await;
@@ -113,7 +113,7 @@ impl StateGroupSupervisor {
         let mut has_republished = false;
         let mut unhealthy_since = self.now();
         let end = loop {
-            if self.committed.borrow_and_update().state_generation() != Some(state_generation) {
+            if self.committed.get_and_update().state_generation() != Some(state_generation) {
                 break GenerationEnd::Superseded;
             }
             if !running.is_voter() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::raft::HelloReply;
-use tokio::sync::watch;
+use runtime::watch;
 use types::{Instant, NodeId};
 
 use super::{Server, discovery};
@@ -32,7 +32,7 @@ pub(crate) async fn poll_members(
         let due = |node: &NodeId| known.get(node).is_none_or(|known| known.is_due(now));
         let due: BTreeSet<_> = local.others().filter(due).collect();
         let replies = send_hellos(due.iter().copied(), local, &peers, HELLO_INTERVAL).await;
-        let cluster_generation = server.generation_status.borrow().cluster_generation;
+        let cluster_generation = server.generation_status.get().cluster_generation;
         for reply in &replies {
             discovery::learn_members(local, cluster_generation, reply);
         }
@@ -50,7 +50,7 @@ pub(crate) async fn poll_members(
                 (Some(_) | None, None) => {}
             }
         }
-        latest_replies.send_replace(known.values().map(|known| known.reply.clone()).collect());
+        latest_replies.send(known.values().map(|known| known.reply.clone()).collect());
         tokio::time::sleep(HELLO_INTERVAL).await;
     }
 }

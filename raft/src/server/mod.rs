@@ -22,7 +22,8 @@ use proto::raft::{
 };
 use raft_state::step_down::{StepDownReply, StepDownRequest};
 use raft_state::{ClusterGeneration, Incarnation, StateGeneration};
-use tokio::sync::{mpsc, oneshot, watch};
+use runtime::watch;
+use tokio::sync::{mpsc, oneshot};
 use types::NodeId;
 
 use self::dispatch::DispatchLocks;
@@ -203,7 +204,7 @@ impl Server {
         let seen = request.notice_seen;
         let status_message = seen.and_then(|seen| self.local.status_messages.unseen(seen));
         let status_message = status_message.unwrap_or_default();
-        let generation_status = self.generation_status.borrow();
+        let generation_status = self.generation_status.get();
         let rank = generation_status.rank.as_ref();
         let state_voter = state.as_ref().is_some_and(RaftInstance::is_voter);
         let health = self.state.health(self.local.clock.now(), timeout);
@@ -271,7 +272,7 @@ impl Server {
 
     /// The fault that keeps this member from participating; empty if there is none.
     fn fault(&self) -> String {
-        let of_disk = self.storage.borrow().fault(self.local.clock.now());
+        let of_disk = self.storage.get().fault(self.local.clock.now());
         let or_else = || self.control.witness_conflict_fault(&self.local);
         of_disk.or_else(or_else).unwrap_or_default()
     }

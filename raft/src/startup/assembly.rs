@@ -11,8 +11,8 @@
 use std::sync::Arc;
 
 use raft_state::{ControlState, Incarnation};
-use runtime::{Clock, Shutdown, Subsystem};
-use tokio::sync::{mpsc, oneshot, watch};
+use runtime::{Clock, Shutdown, Subsystem, watch};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
 use crate::consensus::propose::{ProposalQueue, Proposer, serve_proposals};
@@ -226,7 +226,7 @@ fn publisher_of(parts: &GroupParts) -> ControlStatePublisher {
         .roster
         .update(known.members(), membership_version);
     ControlStatePublisher {
-        states: Arc::new(watch::Sender::new(Arc::new(known))),
+        states: Arc::new(watch::Sender::new(known)),
         local: Arc::clone(&parts.local),
         generation: 0,
     }
@@ -250,7 +250,7 @@ fn start_state(
         Proposer<MemoryGroup>,
         Arc<ChangeHub>,
     ),
-    committed: watch::Receiver<Arc<ControlState>>,
+    committed: watch::Receiver<ControlState>,
     recorded: oneshot::Receiver<()>,
     inner: &mut Subsystem,
 ) -> StateGroup {

@@ -4,8 +4,8 @@ mod writer;
 
 use std::io;
 
-use runtime::{Clock, Subsystem};
-use tokio::sync::{mpsc, oneshot, watch};
+use runtime::{Clock, Subsystem, watch};
+use tokio::sync::{mpsc, oneshot};
 
 use super::health::StorageHealth;
 use super::keyspace::{Change, KvStore};

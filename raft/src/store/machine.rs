@@ -9,7 +9,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use runtime::watch;
 
 use super::journal::Journal;
 use super::keyspace::{Change, Key};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use runtime::watch;
 
 use crate::group::LogPosition;
 
@@ -25,7 +25,7 @@ impl SyncReporter {
 
     /// The log position up to which all entries are synced to disk.
     pub(crate) fn position(&self) -> LogPosition {
-        *self.0.borrow()
+        *self.0.get()
     }
 
     pub(crate) fn watch(&self) -> SyncPosition {

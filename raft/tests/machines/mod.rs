@@ -220,8 +220,8 @@ impl Machine {
     /// Waits until this machine is notified of its removal from the cluster.
     pub(crate) async fn wait_for_removal(&self) -> RemovalNotice {
         let removed = self.cluster().control.watch_removal();
-        eventually("its removal", || removed.borrow().is_some()).await;
-        removed.borrow().clone().unwrap()
+        eventually("its removal", || removed.get().is_some()).await;
+        removed.cloned().unwrap()
     }
 
     /// Creates a join token for one more machine.

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use runtime::watch;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// A TCP proxy in front of one member, which tests can disconnect.
@@ -27,7 +27,7 @@ impl TcpProxy {
         )]
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                if *state.borrow() {
+                if *state.get() {
                     tokio::spawn(forward_connection(stream, target, state.subscribe()));
                 }
             }
@@ -41,11 +41,11 @@ impl TcpProxy {
 
     /// Closes all connections, and refuses new ones until `reconnect` is called.
     pub(crate) fn disconnect(&self) {
-        self.connected.send_replace(false);
+        self.connected.send(false);
     }
 
     pub(crate) fn reconnect(&self) {
-        self.connected.send_replace(true);
+        self.connected.send(true);
     }
 }
 
@@ -63,8 +63,7 @@ async fn forward_connection(
     let Ok(mut upstream) = TcpStream::connect(target).await else {
         return;
     };
-    let cut =
-        async { while connected.changed().await.is_ok() && *connected.borrow_and_update() {} };
+    let cut = async { while connected.changed().await.is_ok() && *connected.get_and_update() {} };
     tokio::select! {
         () = cut => {}
         _end = tokio::io::copy_bidirectional(&mut client, &mut upstream) => {}

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use runtime::watch;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{TrafficError, socket_error};
@@ -80,7 +80,7 @@ impl EchoServer {
 
 impl Drop for EchoServer {
     fn drop(&mut self) {
-        self.stop_tcp.send_replace(true);
+        self.stop_tcp.send(true);
         self.stop_udp.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             // A panic in the thread has already been printed, and shows in the clients' counters.

@@ -11,11 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use runtime::Clock;
+use runtime::{Clock, watch};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -149,7 +149,7 @@ impl TcpTraffic {
 
     /// Exchanges a last block on every connection, closes them all and returns the final counters.
     pub fn stop(self) -> Result<(TcpReport, FailureCounts), TrafficError> {
-        self.stop.send_replace(true);
+        self.stop.send(true);
         let deaths = self
             .thread
             .join()

@@ -136,7 +136,7 @@ impl World {
         let knows_of_removal = |member: &Member| {
             let process = member.process.as_ref();
             process.is_some_and(|process| {
-                process.inspect(|cluster| cluster.control.watch_removal().borrow().is_some())
+                process.inspect(|cluster| cluster.control.watch_removal().get().is_some())
             })
         };
         let ends = |id: NodeId, until: Millis| {

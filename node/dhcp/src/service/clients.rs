@@ -8,8 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
-use runtime::Mailbox;
-use tokio::sync::watch;
+use runtime::{Mailbox, watch};
 use types::Giid;
 
 use super::Leases;
@@ -86,15 +85,15 @@ impl<N: Network> Clients<N> {
             };
             statuses.insert(interface, status);
         }
-        if *context.last_resolvers.borrow() != resolvers {
-            context.last_resolvers.send_replace(resolvers);
+        if *context.last_resolvers.get() != resolvers {
+            context.last_resolvers.send(resolvers);
         }
         context
             .status
             .send_modify(|status| status.clients = statuses);
-        if *self.leases.borrow() != leases {
+        if *self.leases.get() != leases {
             tracing::info!(?leases, "DHCP client leases changed");
-            self.leases.send_replace(leases);
+            self.leases.send(leases);
         }
     }
 
@@ -136,7 +135,7 @@ impl<N: Network> Clients<N> {
         let mut subnets = plan.subnets.clone();
         subnets.extend(
             self.leases
-                .borrow()
+                .get()
                 .iter()
                 .filter(|(other, _)| **other != interface)
                 .map(|(_, it)| it.address),

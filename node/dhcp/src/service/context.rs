@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::{DropReason, Giid, MacAddr};
 
 use crate::datagram::Outgoing;
@@ -20,7 +19,7 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 
 pub(super) struct Context<N> {
     pub(super) network: Arc<N>,
-    pub(super) plan: watch::Receiver<Arc<Plan>>,
+    pub(super) plan: watch::Receiver<Plan>,
     pub(super) clock: Clock,
     pub(super) store: Store,
     pub(super) program: PathBuf,
@@ -30,7 +29,7 @@ pub(super) struct Context<N> {
 
 impl<N: Network> Context<N> {
     pub(super) fn plan(&self) -> Arc<Plan> {
-        Arc::clone(&self.plan.borrow())
+        self.plan.get()
     }
 
     pub(super) fn now(&self) -> Now {
@@ -48,7 +47,7 @@ impl<N: Network> Context<N> {
     pub(super) async fn tick(&self, known: &Arc<Plan>) {
         let mut plans = self.plan.clone();
         tokio::select! {
-            true = async { plans.wait_for(|plan| !Arc::ptr_eq(plan, known)).await.is_ok() } => {}
+            true = async { plans.wait_for(|plan| !std::ptr::eq(plan, Arc::as_ptr(known))).await.is_ok() } => {}
             () = tokio::time::sleep(TICK) => {}
         }
     }

@@ -101,7 +101,7 @@ impl<N: Network> Servers<N> {
         self.daemon.check(plan).await;
         let (table, now_ms) = (self.context.store.table.lock().await, self.context.now().ms);
         self.probes.prune(now_ms);
-        let mut exhausted_ms = self.context.status.borrow().exhausted_ms.clone();
+        let mut exhausted_ms = self.context.status.get().exhausted_ms.clone();
         exhausted_ms.retain(|giid, at_ms| {
             now_ms < *at_ms + EXHAUSTED_HOLD_MS
                 && plan

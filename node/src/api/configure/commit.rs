@@ -277,7 +277,7 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
     let committed = running::load_committed(&ctx.cluster.control.state(), &ctx.config_cache);
     let committed = committed.and_then(Result::ok);
     let committed = committed.map(|committed| devices::device_errors(&committed.valid, &ctx.site));
-    let mut known = devices::device_errors(&ctx.running.borrow().valid, &ctx.site);
+    let mut known = devices::device_errors(&ctx.running.get().valid, &ctx.site);
     known.extend(committed.unwrap_or_default());
     let known: Vec<_> = known.iter().map(ToString::to_string).collect();
     obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
@@ -294,7 +294,7 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
 
 /// The peer's name, if it is forwarding but does not receive committed changes.
 fn unreachable_peer(ctx: &NodeView) -> Option<String> {
-    let verdict = ctx.verdict.borrow();
+    let verdict = ctx.verdict.get();
     let peer = ctx.site.peer()?;
     let is_isolated = verdict
         .assessment
@@ -343,7 +343,7 @@ pub(crate) fn answer_config(
             ..config_reply(record, committed)
         });
     }
-    let record = Arc::clone(&ctx.running.borrow().record);
+    let record = Arc::clone(&ctx.running.get().record);
     Ok(config_reply(&record, committed))
 }
 

@@ -23,7 +23,7 @@ use crate::status::quorum::quorum_error;
 
 pub(crate) fn answer_config_history(ctx: &NodeView) -> ConfigHistoryReply {
     let committed = ctx.cluster.control.state();
-    let reverted = ctx.running.borrow().reverted;
+    let reverted = ctx.running.get().reverted;
     let row = |record: &ConfigRecord| {
         let annotation = committed.annotations().for_commit(record);
         let trial = annotation

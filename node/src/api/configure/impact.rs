@@ -17,7 +17,7 @@ const MAX_LISTED_NAMES: usize = 8;
 
 /// Describes the impact of replacing the running configuration with `next`, with one message per affected area.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
-    let now = ctx.running.borrow().committed.clone();
+    let now = ctx.running.get().committed.clone();
     let Some((old, new)) = now
         .router(&ctx.site.router)
         .zip(next.router(&ctx.site.router))
@@ -126,7 +126,7 @@ fn peers_without_health_check(ctx: &NodeView, router: &Router) -> Option<String>
 
 /// Describes how many sessions the changed services and tenants have, from counts up to a second old.
 fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
-    let shares = ctx.records.traffic.borrow().clone();
+    let shares = ctx.records.traffic.cloned();
     let all = shares.all.sessions;
     let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
         let named = shares

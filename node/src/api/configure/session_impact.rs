@@ -19,7 +19,7 @@ pub(super) async fn ending_sessions(ctx: &NodeView, next: &Arc<Valid>) -> Vec<St
     }
     let (next, view) = (Arc::clone(next), ctx.clone());
     let compiling = tokio::task::spawn_blocking(move || {
-        let leases = view.running.borrow().leases.clone();
+        let leases = view.running.get().leases.clone();
         crate::api::flows::compile(&view, &next.with_leases(&view.site.router, &leases))
     });
     let Ok(Ok((topology, routing))) = compiling.await else {

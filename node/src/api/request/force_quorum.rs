@@ -37,7 +37,7 @@ pub(crate) async fn force_quorum(
         pair.is_some_and(|pair| [&pair.here.control, &pair.here.state] == [&Quorum::Ok; 2])
     };
     let settles = async {
-        drop(verdict.changed().await);
+        let _closed = verdict.changed().await;
         drop(verdict.wait_for(is_settled).await);
         let has_resumed =
             |view: &Option<QuorumStatus>| view.as_ref().is_none_or(|view| !view.is_stalled());
@@ -53,7 +53,7 @@ pub(crate) async fn force_quorum(
 }
 
 fn check_recovery(ctx: &NodeView, request: QuorumRecovery) -> Result<ForcedQuorumReason, ApiError> {
-    let Some(view) = ctx.quorum.borrow().clone() else {
+    let Some(view) = ctx.quorum.cloned() else {
         return check_recovery_without_peer(ctx, request);
     };
     let discards_peer_commits =

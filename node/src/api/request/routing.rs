@@ -9,7 +9,7 @@ use crate::api::Api;
 use crate::routing::RoutingCommand;
 
 pub(crate) fn restart_routing(ctx: &Api, by: &str) -> Result<RestartRoutingReply, ApiError> {
-    let view = ctx.view.routing.borrow().clone();
+    let view = ctx.view.routing.cloned();
     let refused = |reason: &str| ApiError::Refused {
         reason: reason.to_owned(),
     };
@@ -35,7 +35,7 @@ pub(crate) async fn clear_bgp(
     soft: bool,
     by: &str,
 ) -> Result<ClearBgpReply, ApiError> {
-    let view = ctx.view.routing.borrow().clone();
+    let view = ctx.view.routing.cloned();
     let refused = |reason: &str| ApiError::Refused {
         reason: reason.to_owned(),
     };

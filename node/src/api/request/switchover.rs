@@ -116,7 +116,7 @@ pub(crate) fn plan_switchover(
     let failover_target = failover_target(&status).map_err(|obstacle| ApiError::Refused {
         reason: describe_obstacle(ctx, obstacle, &status),
     })?;
-    let failed = ctx.verdict.borrow().judgement.failed.clone();
+    let failed = ctx.verdict.get().judgement.failed.clone();
     // A link that is down only on this node is a reason to switch over, not an obstacle.
     let is_reason_to_go = |failed: &CheckFailure| {
         failed.check == Check::Interfaces

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use identity::files;
-use tokio::sync::watch;
+use runtime::watch;
 
 use super::RunningConfig;
 
@@ -29,7 +29,7 @@ pub(crate) async fn sync_file(
 ) {
     let mut has_failed = false;
     loop {
-        let current = running.borrow_and_update().clone();
+        let current = running.get_and_update();
         let text = render(&current);
         drop(current);
         let is_there = std::fs::read(&path).is_ok_and(|bytes| bytes == text.as_bytes());

@@ -7,8 +7,7 @@ use ha::timeline::FIRST_PACKET_TIMEOUT;
 use ha::{Departure, Failover, Timeline};
 use raft::Control;
 use raft_state::{ControlCommand, RoleChange, RoleChanges, TakeoverPhases};
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::{Instant, Name, NodeId};
 
 use crate::process::format::micros;
@@ -62,7 +61,7 @@ impl RoleRecorder {
     }
 
     fn awaits_first_packet(&self, now: Instant) -> bool {
-        let timeline = self.timelines.borrow();
+        let timeline = self.timelines.get();
         timeline
             .failovers()
             .any(|takeover| !is_complete(takeover, now))
@@ -70,7 +69,7 @@ impl RoleRecorder {
 
     /// All role changes in the timeline whose records are complete.
     fn complete_role_changes(&mut self, now: Instant) -> Vec<RoleChange> {
-        let timeline = self.timelines.borrow_and_update().clone();
+        let timeline = self.timelines.get_and_update();
         let taken = timeline
             .failovers()
             .filter(|takeover| is_complete(takeover, now));

@@ -6,8 +6,7 @@ use std::time::Duration;
 use forwarding::DataPlaneCounters;
 use raft::Cluster;
 use raft_state::{ControlCommand, FailoverImpact, LostSessions};
-use runtime::Clock;
-use tokio::sync::watch;
+use runtime::{Clock, watch};
 use types::{Epoch, Instant};
 
 use crate::roles::switchover::Role;
@@ -75,7 +74,7 @@ impl LossMonitor {
             );
             unrecorded.drain(..unrecorded.len().saturating_sub(MAX_UNRECORDED));
             if has_moved {
-                let epoch = *self.role.borrow_and_update();
+                let epoch = *self.role.get_and_update();
                 measurement = epoch.map(|epoch| self.start_measurement(epoch, on_standby.take()));
             }
             // Do not propose at the start of a measurement: a slow proposal would delay it.

@@ -2,8 +2,7 @@
 //! adds its first forwarded packet.
 
 use ha::{Departure, Failover, Timeline};
-use runtime::Mailbox;
-use tokio::sync::watch;
+use runtime::{Mailbox, watch};
 use types::{Epoch, Instant};
 
 /// Capacity of the timeline's event queue. Senders wait when it is full, because a lost event would falsify the

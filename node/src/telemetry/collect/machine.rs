@@ -28,7 +28,7 @@ pub(in crate::telemetry) async fn poll_host_metrics(ctx: &Telemetry) {
         if !ctx.view.exporter.exports(telemetry::Signal::Metrics)
             && !ctx.view.api_settings().is_some_and(|it| it.prometheus)
         {
-            ctx.machine.send_replace(Vec::new());
+            ctx.machine.send(Vec::new());
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
@@ -57,7 +57,7 @@ pub(in crate::telemetry) async fn poll_host_metrics(ctx: &Telemetry) {
             ));
             all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
         }
-        ctx.machine.send_replace(all);
+        ctx.machine.send(all);
         tokio::time::sleep(HOST_POLL_INTERVAL).await;
     }
 }

@@ -17,7 +17,7 @@ const VRRP_STATES: &[&str] = &["initialize", "backup", "active"];
 const DIRECTION: &str = "network.io.direction";
 
 pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measure> {
-    let judgement = ctx.verdict.borrow().judgement.clone();
+    let judgement = ctx.verdict.get().judgement.clone();
     let mut all = kinds::VERDICT.one_hot(&[], ("state", VERDICTS), judgement.verdict.as_str());
     let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
     let checks = Check::ALL.map(|it| (it.as_str(), u64::from(passes(it))));
@@ -42,7 +42,7 @@ pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measure> {
 
 /// Replication lag and clock offset relative to the peer. Values that the peer has not reported are omitted.
 fn peer_measures(ctx: &NodeView) -> Vec<Measure> {
-    let (Some(peer), Some(pair)) = (ctx.site.peer(), ctx.verdict.borrow().pair.clone()) else {
+    let (Some(peer), Some(pair)) = (ctx.site.peer(), ctx.verdict.get().pair.clone()) else {
         return Vec::new();
     };
     let named = [("tandem.peer.node", peer.name.as_str())];

@@ -18,7 +18,7 @@ const OSPF_STATES: &[&str] = &["down", "attempt", "init", "2_way", "exstart", "e
 
 pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measure> {
     let (updates, restarts) = {
-        let view = ctx.routing.borrow();
+        let view = ctx.routing.get();
         let restarts = view.stack.iter().flat_map(|stack| {
             stack.protocols.iter().filter(|(origin, protocol)| {
                 let has_stale = stack.stale.len_of(**origin) > 0;

@@ -23,8 +23,8 @@ const ALARM_CHANGES: [(&str, &str); 3] = [
 ];
 
 pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measure> {
-    let (kept, short) = (*ctx.records.store_stats.borrow(), [("tier", "short")]);
-    let journal = Arc::clone(&ctx.records.snapshot.borrow().view);
+    let (kept, short) = (*ctx.records.store_stats.get(), [("tier", "short")]);
+    let journal = Arc::clone(&ctx.records.snapshot.get().view);
     let mut all = vec![
         kinds::SAMPLE.of(&short, kept.write_times),
         kinds::SAMPLES_LATE.of(&short, kept.late),

@@ -18,7 +18,7 @@ pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measure> {
             ("thread.name", name),
         ]
     };
-    let (mut all, stats) = (Vec::new(), ctx.thread_stats.borrow().clone());
+    let (mut all, stats) = (Vec::new(), ctx.thread_stats.cloned());
     for (name, thread) in &stats.threads {
         let used = thread.used;
         let modes = [
@@ -55,7 +55,7 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measure> {
     ];
     all.extend(kinds::SESSION_ERRORS.by_attribute(&[], ERROR, errors));
     all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(&[], ERROR, lost_records(ctx)));
-    let active = ctx.records.traffic.borrow().transports;
+    let active = ctx.records.traffic.get().transports;
     for (transport, active) in Transport::ALL.into_iter().zip(active) {
         let by = [(TRANSPORT, transport.as_str())];
         let [opened, refused] = [true, false].map(|is| merged(ctx, |it| it.setups(transport, is)));

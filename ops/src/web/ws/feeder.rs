@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::BoxStream;
 use recovery::{Channel, Cursor, Entry, Event, RequiredChannels, Row};
-use tokio::sync::watch;
+use runtime::watch;
 
 use super::snapshots::SnapshotSource;
 use crate::web::context::{Context, DriverMessage};
@@ -72,7 +72,7 @@ impl<'a> Feeder<'a> {
                 let every = if *channel == Channel::Metrics { 5 } else { 1 };
                 !is_known || second / every != last / every
             };
-            let channels = wanted.borrow_and_update().channels.clone();
+            let channels = wanted.get_and_update().channels.clone();
             let due = channels.into_iter().filter(is_due);
             join_all(due.map(|(channel, _)| self.refresh_channel(channel))).await;
             last = second;
@@ -83,36 +83,35 @@ impl<'a> Feeder<'a> {
         let clock = self.context.clock;
         while wanted.wait_for(|it| it.has_top).await.is_ok() {
             let started = clock.now();
-            self.top
-                .send_replace(SnapshotSource(self.context).top().await);
+            self.top.send(SnapshotSource(self.context).top().await);
             tokio::time::sleep(
                 RANKING_INTERVAL
                     .0
                     .max((clock.now() - started).saturating_mul(RANKING_INTERVAL.1)),
             )
             .await;
-            if !wanted.borrow().has_top {
-                self.top.send_replace(Vec::new());
+            if !wanted.get().has_top {
+                self.top.send(Vec::new());
             }
         }
     }
 
     async fn log(&self, entries: Vec<Entry>) {
-        let mut logged = self.logged.borrow().clone();
+        let mut logged = self.logged.cloned();
         for entry in &entries {
             logged.advance(&entry.position);
         }
         self.send_event(Event::Logged(entries)).await;
-        self.logged.send_replace(logged);
+        self.logged.send(logged);
     }
 
     /// Reads the state of `channel` and passes it to the hub. The state reflects every entry logged before the read
     /// starts.
     async fn refresh_channel(&self, channel: Channel) {
-        let as_of = self.logged.borrow().clone();
+        let as_of = self.logged.cloned();
         if let Some(mut rows) = SnapshotSource(self.context).rows(channel).await {
             if channel == Channel::Sessions {
-                rows.extend_from_slice(&self.top.borrow());
+                rows.extend_from_slice(&self.top.get());
             }
             self.send_event(Event::ChannelState(channel, rows, as_of))
                 .await;

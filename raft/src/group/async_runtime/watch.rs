@@ -1,6 +1,11 @@
 //! A watch channel that wakes tasks in FIFO order, so that simulations are deterministic.
 //!
 //! The value is in a tokio watch channel, and tasks wait on a [`Notify`].
+#![expect(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    reason = "openraft's trait requires a guard, which only openraft's own channels use"
+)]
 
 use std::sync::Arc;
 

@@ -51,25 +51,21 @@ mod tests {
         let mut word = [0; 4];
         stream.read_exact(&mut word).await.unwrap();
 
-        local
-            .unreachable_addresses
-            .send_replace(BTreeSet::from([spare]));
+        local.unreachable_addresses.send(BTreeSet::from([spare]));
         let silence = tokio::time::timeout(Duration::from_secs(1), stream.read_u8());
         assert!(silence.await.is_err(), "a different link failed");
         local
             .unreachable_addresses
-            .send_replace(BTreeSet::from([used, spare]));
+            .send(BTreeSet::from([used, spare]));
         let silence = tokio::time::timeout(Duration::from_secs(1), stream.read_u8());
         assert!(silence.await.is_err(), "no other link is up");
 
         let (answer, ()) = tokio::join!(stream.read_u8(), async {
-            local
-                .unreachable_addresses
-                .send_replace(BTreeSet::from([used]));
+            local.unreachable_addresses.send(BTreeSet::from([used]));
         });
         assert_eq!(answer.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
         // The connection stays closed when the link recovers.
-        local.unreachable_addresses.send_replace(BTreeSet::new());
+        local.unreachable_addresses.send(BTreeSet::new());
         assert!(stream.read_u8().await.is_err());
     }
 }

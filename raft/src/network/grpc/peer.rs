@@ -152,7 +152,7 @@ impl Peer {
         }
         let addresses = &self.member.addresses;
         let mut last = Status::unavailable(format!("{} has no address", self.member.name));
-        let dead = self.local.unreachable_addresses.borrow().clone();
+        let dead = self.local.unreachable_addresses.cloned();
         let any_reachable = addresses.iter().any(|way| !dead.contains(&way.ip()));
         for _ in 0..addresses.len() {
             let address_index = connection.address_index % addresses.len();

@@ -50,7 +50,7 @@ impl LocalState {
     pub(crate) fn needs_rollback_check(&self) -> bool {
         self.store_incarnation.is_some()
             && self.roster.current().members().len() > 2
-            && !*self.rollback_checked.borrow()
+            && !*self.rollback_checked.get()
     }
 
     /// Records that `incarnation` of `node` has voted or published sessions, and returns the newest such incarnation.
@@ -69,7 +69,7 @@ impl LocalState {
     /// Marks the rollback check as complete: another node has replied about this member's incarnations, or an operator
     /// has forced quorum.
     pub(crate) fn complete_rollback_check(&self) {
-        self.rollback_checked.send_replace(true);
+        self.rollback_checked.send(true);
     }
 
     /// Waits until the rollback check is complete. Cancel safe.
@@ -84,12 +84,12 @@ impl LocalState {
     pub(crate) async fn is_confirmed_current(&self, timeout: Duration) -> bool {
         let settled = !self.needs_rollback_check()
             || tokio::time::timeout(timeout, self.settled()).await.is_ok();
-        settled && self.outdated.borrow().is_none()
+        settled && self.outdated.get().is_none()
     }
 
     /// Records that the store or the running incarnation is outdated.
     pub(crate) fn mark_outdated(&self, what: Outdated) {
-        self.outdated.send_replace(Some(what));
+        self.outdated.send(Some(what));
     }
 
     /// Waits until the store or the running incarnation is marked as outdated, and returns which. Cancel safe.

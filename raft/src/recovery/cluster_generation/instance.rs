@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_state::{ClusterGeneration, ControlCommand, ControlOutcome, ControlState};
-use tokio::sync::watch;
+use runtime::watch;
 use types::MembershipVersion;
 
 use crate::consensus::instance::RaftInstance;
@@ -23,7 +23,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Publishes the latest control state after each change. It updates the roster before it notifies subscribers.
 #[derive(Clone)]
 pub(crate) struct ControlStatePublisher {
-    pub(crate) states: Arc<watch::Sender<Arc<ControlState>>>,
+    pub(crate) states: Arc<watch::Sender<ControlState>>,
     pub(crate) local: Arc<LocalState>,
     /// The number of the current cluster generation.
     pub(crate) generation: u64,
@@ -42,7 +42,7 @@ impl ControlStatePublisher {
         if let Some(removal) = state.members().removal(self.local.member.id) {
             self.local.record_removal(removal.into());
         }
-        self.states.send_replace(Arc::new(state.clone()));
+        self.states.send(state.clone());
     }
 }
 

@@ -1,7 +1,6 @@
 //! Hands the quarantined data of a superseded cluster generation to the winning one. Nothing is deleted before the
 //! winner has it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use raft_state::{
@@ -9,7 +8,7 @@ use raft_state::{
     forced_quorum_commands, port_claims_of,
 };
 
-use tokio::sync::watch;
+use runtime::watch;
 
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
@@ -37,8 +36,8 @@ pub(super) async fn wait_until_caught_up(running: &RaftInstance<ControlGroup>) {
 }
 
 /// Waits until an operator drops a candidate from the `committed` state, at most for `FULL_RETRY_INTERVAL`.
-pub(super) async fn wait_for_candidate_space(mut committed: watch::Receiver<Arc<ControlState>>) {
-    let full = committed.borrow_and_update().candidates().len();
+pub(super) async fn wait_for_candidate_space(mut committed: watch::Receiver<ControlState>) {
+    let full = committed.get_and_update().candidates().len();
     let freed = committed.wait_for(|state| state.candidates().len() < full);
     // The handover is retried after a timeout too.
     let _waited = tokio::time::timeout(FULL_RETRY_INTERVAL, freed).await;

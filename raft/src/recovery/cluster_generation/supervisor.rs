@@ -4,7 +4,8 @@ use std::future::Future;
 
 use proto::raft::HelloReply;
 use raft_state::{ClusterGeneration, ForcedQuorum};
-use tokio::sync::{mpsc, oneshot, watch};
+use runtime::watch;
+use tokio::sync::{mpsc, oneshot};
 
 use super::instance::{ControlInstance, ControlStatePublisher};
 use super::request::{ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, YieldRequest};
@@ -142,7 +143,7 @@ impl ControlSupervisor {
     /// this node may bootstrap the cluster.
     async fn select_generation(&self, channels: &mut SupervisorInputs) -> ClusterGeneration {
         let local = &self.control.local;
-        self.view.send_replace(ClusterGenerationStatus {
+        self.view.send(ClusterGenerationStatus {
             is_blank: true,
             ..ClusterGenerationStatus::default()
         });
@@ -158,7 +159,7 @@ impl ControlSupervisor {
                 Some(_nothing_to_say) = channels.yield_requests.recv() => {}
                 () = tokio::time::sleep(crate::recovery::bootstrap::RETRY_INTERVAL) => {}
             }
-            let hello_replies = channels.hello_replies.borrow_and_update().clone();
+            let hello_replies = channels.hello_replies.get_and_update();
             let data_loss = reporter.check(local, &hello_replies);
             *local.wait_reason.lock() =
                 Some(data_loss.unwrap_or_else(|| wait_reason(local, &hello_replies)));
@@ -331,7 +332,7 @@ impl ControlSupervisor {
         let was_initialized = instance.running.is_initialized();
         let clock = local.clock;
         let held = instance
-            .shut_down(|| self.storage.borrow().fault(clock.now()).is_some())
+            .shut_down(|| self.storage.get().fault(clock.now()).is_some())
             .await?;
         // Entries may have arrived and been acknowledged just before the shutdown.
         if (was_initialized || !held.is_empty()) && id.incarnation == local.incarnation {

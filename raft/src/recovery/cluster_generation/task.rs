@@ -10,7 +10,8 @@ use openraft::async_runtime::WatchReceiver;
 use proto::raft::HelloReply;
 use raft_state::step_down::{Action, Event, StepDownMachine, StepDownRequest};
 use raft_state::{ClusterGeneration, ControlState};
-use tokio::sync::{OwnedRwLockWriteGuard, oneshot, watch};
+use runtime::watch;
+use tokio::sync::{OwnedRwLockWriteGuard, oneshot};
 use types::{Instant, MembershipVersion, NodeId};
 
 use super::instance::ControlInstance;
@@ -188,7 +189,7 @@ impl<'a> ClusterGenerationTask<'a> {
             if replies.changed().await.is_err() {
                 return std::future::pending().await;
             }
-            let latest = replies.borrow_and_update().clone();
+            let latest = replies.get_and_update().to_vec();
             Wakeup::HelloReplies(latest, replies)
         })
     }
@@ -205,11 +206,7 @@ impl<'a> ClusterGenerationTask<'a> {
             candidates_full: self.candidates_full,
             lost_voter: self.lost_voter,
         };
-        self.supervisor.view.send_if_modified(|shown| {
-            let has_changed = *shown != view;
-            *shown = view;
-            has_changed
-        });
+        self.supervisor.view.send_if_changed(view);
     }
 
     fn handle_force_quorum(&self, request: ForceQuorumRequest) -> Option<GenerationEnd> {
@@ -328,7 +325,7 @@ impl<'a> ClusterGenerationTask<'a> {
         );
         work.push(Box::pin(async move {
             wait_until_caught_up(&running).await;
-            let winner: Arc<ControlState> = Arc::clone(&committed.borrow());
+            let winner: Arc<ControlState> = committed.get();
             Wakeup::HandedOver(hand_over(control, quarantine, &winner).await)
         }));
     }
@@ -373,7 +370,7 @@ impl<'a> ClusterGenerationTask<'a> {
              state"
         );
         roster.reset_version(generation);
-        let state = Arc::clone(&self.supervisor.publisher.states.borrow());
+        let state = self.supervisor.publisher.states.get();
         roster.update(state.members(), at(applied));
     }
 

@@ -31,8 +31,8 @@
 use std::io;
 use std::time::Duration;
 
-use runtime::{Clock, Shutdown};
-use tokio::sync::{mpsc, watch};
+use runtime::{Clock, Shutdown, watch};
+use tokio::sync::mpsc;
 use types::Instant;
 
 use super::{JobBox, WriteJob};

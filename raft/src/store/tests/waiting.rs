@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use runtime::{Clock, Subsystem};
-use tokio::sync::watch;
+use runtime::{Clock, Subsystem, watch};
 use tokio::task::JoinHandle;
 
 use super::{KINDS, fast_temp_dir, put};
@@ -147,6 +146,7 @@ impl JournalFixture {
         with_timeout(self.storage.wait_for(what))
             .await
             .unwrap()
+            .as_ref()
             .clone()
     }
 }
@@ -177,7 +177,7 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
     assert_eq!(memory.get(Key::Vote).unwrap(), None);
     // Retries do not reset the start time of the wait.
     assert_eq!(
-        rig.storage.borrow().blocked.as_ref().unwrap().since,
+        rig.storage.get().blocked.as_ref().unwrap().since,
         waits.since
     );
 

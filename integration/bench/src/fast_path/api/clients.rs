@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _};
-use runtime::Clock;
+use runtime::{Clock, watch};
 use serde_json::{Value, json};
 use sim::random::Random;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
 
 use super::connection::{ADDRESS, Connection, Connector};
 

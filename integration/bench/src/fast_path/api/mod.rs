@@ -14,9 +14,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use comfy_table::Table;
-use runtime::Clock;
+use runtime::{Clock, watch};
 use serde_json::json;
-use tokio::sync::watch;
 
 use super::interleave::is_disturbed;
 use super::routers::RunningRouter;
@@ -126,7 +125,7 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
-            client_mix.paused.send_replace(!is_disturbed(slice));
+            client_mix.paused.send(!is_disturbed(slice));
             Ok(())
         };
         let slices = || bench.slices((&mut offer, &mut carousel), FEW_SESSIONS, switch);
@@ -197,7 +196,7 @@ fn round(
         let mut rates = Vec::new();
         while !clients.is_finished() {
             let counted = slices();
-            client_mix.paused.send_replace(false);
+            client_mix.paused.send(false);
             // Discard the slices in which the clients had finished, which would understate the cost.
             rates.extend(interleave::rate_pairs(&counted?).filter(|_| !clients.is_finished()));
         }

@@ -1,0 +1,222 @@
+//! The event loop that all actors share, and their health.
+//!
+//! An actor owns its state and handles one event at a time: a message, or its deadline. Messages come from its
+//! [`Mailbox`](crate::Mailbox) or from the [`watch`](crate::watch) channels that it follows. It publishes its results
+//! as snapshots on `watch` channels of its own.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use types::Instant;
+
+use crate::{Clock, Shutdown};
+
+/// The reason for which an actor runs.
+#[derive(Debug, Eq, PartialEq)]
+pub enum Event<M> {
+    /// The actor has been spawned. This is always the first event.
+    Started,
+    /// [`Actor::receive`] returned this message.
+    Message(M),
+    /// [`Actor::deadline`] has passed.
+    Deadline,
+}
+
+/// A task that owns its state and runs only for a message or a deadline.
+pub trait Actor: Send + 'static {
+    /// The actor's inputs.
+    type Message: Send;
+
+    /// The actor is reported as stalled when one event takes longer than this.
+    const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// Waits for the next message. `None` ends the actor. The future must be cancel safe.
+    fn receive(&mut self) -> impl Future<Output = Option<Self::Message>> + Send;
+
+    /// When the actor next has work without a message. It is read again after each event.
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Handles one event. A shutdown waits for it to finish.
+    fn handle(
+        &mut self,
+        event: Event<Self::Message>,
+        now: Instant,
+    ) -> impl Future<Output = ()> + Send;
+
+    /// Cleans up after the last event.
+    fn stop(self) -> impl Future<Output = ()> + Send
+    where
+        Self: Sized,
+    {
+        async {}
+    }
+}
+
+/// The health of one actor at one moment.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct ActorHealth {
+    /// The name under which the actor was spawned.
+    pub name: &'static str,
+    /// The number of events that it has handled.
+    pub events: u64,
+    /// How long the current event has taken, if that exceeds [`Actor::STALL_TIMEOUT`].
+    pub stalled_for: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    name: &'static str,
+    stall_timeout: Duration,
+    events: u64,
+    busy_since: Option<Instant>,
+}
+
+/// Reports the health of a subsystem's actors. Clones share the same list.
+#[derive(Clone, Debug, Default)]
+pub struct Actors(Arc<Mutex<Vec<Progress>>>);
+
+impl Actors {
+    /// Returns the health of each actor, in the order in which they were spawned.
+    pub fn health(&self, now: Instant) -> Vec<ActorHealth> {
+        let health = |it: &Progress| ActorHealth {
+            name: it.name,
+            events: it.events,
+            stalled_for: (it.busy_since)
+                .map(|since| now.saturating_since(since))
+                .filter(|busy| *busy > it.stall_timeout),
+        };
+        self.0.lock().iter().map(health).collect()
+    }
+
+    /// Registers `actor`, and returns the loop that runs it until it ends or `shutdown` is requested.
+    pub fn run<A: Actor>(
+        &self,
+        name: &'static str,
+        clock: Clock,
+        mut actor: A,
+        mut shutdown: Shutdown,
+    ) -> impl Future<Output = ()> + Send + use<A> {
+        let index = {
+            let mut list = self.0.lock();
+            list.push(Progress {
+                name,
+                stall_timeout: A::STALL_TIMEOUT,
+                events: 0,
+                busy_since: None,
+            });
+            list.len() - 1
+        };
+        let actors = self.clone();
+        async move {
+            let mut next = Some(Event::Started);
+            while let Some(event) = next {
+                let now = clock.now();
+                actors.record(index, Some(now));
+                actor.handle(event, now).await;
+                actors.record(index, None);
+                let deadline = actor.deadline();
+                // All branches are cancel safe. Their order is random, so neither messages nor deadlines starve.
+                next = tokio::select! {
+                    () = shutdown.requested() => None,
+                    () = clock.wait_until(deadline) => Some(Event::Deadline),
+                    message = actor.receive() => message.map(Event::Message),
+                };
+            }
+            actor.stop().await;
+        }
+    }
+
+    fn record(&self, index: usize, busy_since: Option<Instant>) {
+        if let Some(progress) = self.0.lock().get_mut(index) {
+            progress.busy_since = busy_since;
+            progress.events += u64::from(busy_since.is_none());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mailbox::mailbox;
+    use crate::{Mailbox, MailboxSender, Subsystem, watch};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Sleeps for each message, and then sets a deadline one second later.
+    struct Sleeper {
+        mailbox: Mailbox<Duration>,
+        deadline: Option<Instant>,
+        log: watch::Sender<Vec<String>>,
+    }
+
+    impl Actor for Sleeper {
+        type Message = Duration;
+
+        async fn receive(&mut self) -> Option<Duration> {
+            self.mailbox.next().await
+        }
+
+        fn deadline(&self) -> Option<Instant> {
+            self.deadline
+        }
+
+        async fn handle(&mut self, event: Event<Duration>, now: Instant) {
+            self.deadline = None;
+            if let Event::Message(time) = event {
+                tokio::time::sleep(time).await;
+                self.deadline = Some(now + time + SECOND);
+            }
+            self.log.send_modify(|log| log.push(format!("{event:?}")));
+        }
+
+        async fn stop(self) {
+            self.log.send_modify(|log| log.push("stop".to_owned()));
+        }
+    }
+
+    fn spawn(
+        clock: Clock,
+    ) -> (
+        Subsystem,
+        MailboxSender<Duration>,
+        watch::Receiver<Vec<String>>,
+    ) {
+        let (outlet, mailbox) = mailbox(1);
+        let (log, logged) = watch::channel(Vec::new());
+        let mut subsystem = Subsystem::default();
+        let sleeper = Sleeper {
+            mailbox,
+            deadline: None,
+            log,
+        };
+        subsystem.spawn_actor("sleeper", clock, sleeper);
+        (subsystem, outlet, logged)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_actor_runs_only_for_messages_and_deadlines() {
+        let (subsystem, outlet, log) = spawn(Clock::start());
+        outlet.send(SECOND).await.unwrap();
+        tokio::time::sleep(3_600 * SECOND).await;
+        assert!(subsystem.stop(SECOND).await.is_empty());
+        assert_eq!(*log.get(), ["Started", "Message(1s)", "Deadline", "stop"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_event_is_reported_as_a_stall_until_it_finishes() {
+        let clock = Clock::start();
+        let (subsystem, outlet, _log) = spawn(clock);
+        outlet.send(60 * SECOND).await.unwrap();
+        let mut stalls = Vec::new();
+        for _ in 0..3 {
+            tokio::time::sleep(25 * SECOND).await;
+            stalls.push(subsystem.actors().health(clock.now())[0].stalled_for);
+        }
+        assert_eq!(stalls, [None, Some(50 * SECOND), None]);
+        assert_eq!(subsystem.actors().health(clock.now())[0].events, 3);
+    }
+}
