@@ -4,7 +4,7 @@
 //!            ┌────────────── SessionProc-NN, one thread each ───────────────┐
 //!  device ──►│ Port ─► Worker ─► Shard (pipeline: session, NAT, egress) ─►──│──► device
 //!            └───▲────────▲──────────────┬──────────────────┬───────────────┘
-//!                │        │ commands     │ Needed, Heard    │ events
+//!                │        │ commands     │ Needed, Received │ events
 //!            EpochGate  Handle ◄─ node   ▼                  ▼
 //!            (heartbeat thread)    NeighborActor ────────► node
 //! ```

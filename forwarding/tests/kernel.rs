@@ -63,7 +63,7 @@ impl KernelFastPath {
         control.set_generation(1);
         let device = program.attach(LOOPBACK_IFINDEX, Mode::Generic).unwrap();
         let (tap, tc_device) = tap::Tap::attach(&mut program);
-        let flows = program.flows().unwrap();
+        let flows = program.flows();
         Self {
             program,
             flows,

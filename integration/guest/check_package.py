@@ -42,13 +42,15 @@ def bgp(pair: Pair) -> None:
 
 
 def dhcp(pair: Pair) -> None:
-    """dnsmasq runs under the unit, and a client gets a lease."""
+    """A client gets a lease, and the DNS forwarder's dnsmasq runs under the unit."""
     address = VIRTIO.address(4, 100)
     server = (
         f"device-interface virtio network-interface virtio address {VIRTIO.address(4, 1)} "
         f"host-service dhcp-server address-pool {address} end-address {VIRTIO.address(4, 109)}"
     )
-    with pair.configured("".join(f"config authority router pair node {node} {server}\n" for node in "ab")):
+    lines = (server, "device-interface virtio network-interface virtio dns-forwarder true")
+    with pair.configured("".join(f"config authority router pair node {node} {it}\n" for node in "ab" for it in lines)):
+        wait_for("dnsmasq to drop its privileges", lambda: "dnsmasq" in pair.a.shell("ps -u nobody -o comm= || true"))
         output = network.shell("busybox udhcpc -fnq -t 60 -s /bin/true 2>&1", *pair.chroot(VIRTIO.host))
         require(f"lease of {address[:-1]}" in output, f"no lease from the pool: {output}")
 

@@ -88,7 +88,8 @@ async def c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recove
     (marks, beside), (slow, _) = await asyncio.gather(delivered(readers, 80), come_back())
     print(f"  99 readers have each event within {calm:.0f} ms (p99), and within {beside:.0f} ms beside one that reads nothing")
     # Who waited for that one would wait for ten seconds.
-    assert beside < (1.5 * calm + 10 if lab.IS_QUIET else calm + 3000)
+    assert beside < calm + 3000
+    lab.check_if_quiet(beside < 1.5 * calm + 10, "a slow reader delays the others by under 50 %")
     await asyncio.gather(*(it.ws.close() for it in readers))
     while len(slow.marks()) < 9 * len(marks):
         await slow.read()
@@ -206,7 +207,7 @@ async def c63_full_caches_of_detached_sessions_are_bounded_and_given_back():
         await to_thread(lab.until, "their end", is_empty, 2 * ttl + 30)
         print(f"  {sessions} detached sessions have held {held:.0f} MiB; the node had {peaks[-1]:.0f}, and has {lab.resident_mib('a'):.0f}")
     # The allocator keeps what it is given back: so each further wave has to fit into that. One small wave shows no leak.
-    assert not lab.IS_QUIET or peaks[-1] < peaks[0] + 8
+    lab.check_if_quiet(peaks[-1] < peaks[0] + 8, "later waves of detached sessions add under 8 MiB")
 
 
 async def delays_little(good, what, work):
@@ -221,7 +222,8 @@ async def delays_little(good, what, work):
     took = time.monotonic() - begun
     print(f"  {what} take {took:.1f} s; the slowest pong beside them {1000 * max(waits):.0f} ms")
     # Who waited for them would wait for all of them.
-    assert max(waits) < (0.25 if lab.IS_QUIET else max(took / 2, 1))
+    assert max(waits) < max(took / 2, 1)
+    lab.check_if_quiet(max(waits) < 0.25, f"{what} delay a pong by under 250 ms")
 
 
 async def who_asks_for_much_of_the_log_many_times_delays_nobody():

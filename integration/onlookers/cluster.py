@@ -144,7 +144,7 @@ async def all_follow(reason, cause):
         await talk.ws.close()
     slowest = max(took for _, took in moved)
     print(f"  {reason}: 50 clients are back after {slowest:.3f} s")
-    assert slowest < 1 or not lab.IS_QUIET
+    lab.check_if_quiet(slowest < 1, f"50 clients are back within 1 s of a {reason}")
 
 
 async def c59_a_switchover_moves_all_after_goaway():

@@ -264,7 +264,8 @@ def is_unchanged(node, earlier):
     """The pace that the node had then is about what it has now, with a collector that is well."""
     for what, then, now in zip(["a round trip through the router", "a call"], earlier, pace_of(node)):
         print(f"  {what} took {then:.3f} ms, and takes {now:.3f} ms with a sound collector")
-        assert then < (1.5 * now + 0.1 if lab.IS_QUIET else 5 * now + 5)
+        assert then < 5 * now + 5
+        lab.check_if_quiet(then < 1.5 * now + 0.1, f"a failed collector slows {what} by under 50 %")
 
 
 def endure(node, end):
@@ -283,7 +284,8 @@ def endure(node, end):
     print("  meanwhile through the router:", *forwarded)
     # An error would have ended the pings early. The last one may be on its way at the deadline.
     sent, received = map(int, re.findall(r"\d+", forwarded[0])[:2])
-    assert "errors" not in forwarded[0] and sent - received <= (1 if lab.IS_QUIET else sent / 4)
+    assert "errors" not in forwarded[0] and sent - received <= sent / 4
+    lab.check_if_quiet(sent - received <= 1, "a failed collector causes no packet loss")
     return dropped, pace_of(node)
 
 

@@ -40,6 +40,14 @@ def order(words):
     return answer
 
 
+def check_if_quiet(is_met, what):
+    """Asserts a bound that holds only on a quiet machine. Elsewhere the test harness reports the check as skipped."""
+    if IS_QUIET:
+        assert is_met, what
+    else:
+        print(f"skipped: {Path(sys.argv[0]).name}: {what} (needs TANDEM_QUIET_MACHINE)")
+
+
 def other(node):
     return next((it for it in ADDRESS if it != node), node)
 

@@ -147,7 +147,8 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
     for meaning, times in zip(TIMES.values(), zip(*rounds)):
         print(f"  {meaning}: median {statistics.median(times):.2f} s, worst {max(times):.2f} s")
-    assert max(it.live for it in rounds) < 1 and rate > 980 or not lab.IS_QUIET
+    lab.check_if_quiet(max(it.live for it in rounds) < 1, "all clients have live events within 1 s of a failover")
+    lab.check_if_quiet(rate > 980, "the clients receive over 980 messages a second")
 
 
 lab.run(c53_c54_no_message_is_lost_doubled_or_out_of_order)

@@ -79,7 +79,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("telemetry", &["types", "runtime"]),
     ("client", &[]),
-    ("archive", &["types", "metrics", "alarms"]),
+    ("archive", &["types", "metrics", "alarms", "runtime"]),
     ("cli", &["types", "proto", "config", "access", "import"]),
     // Test and benchmark crates.
     ("history", &[]),
@@ -178,9 +178,6 @@ const STD_IO_ITEMS: &[&str] = &[
     "Instant::now",
 ];
 
-/// Source files of pure crates that may do I/O: the one that reads and writes certificates and keys.
-const IO_EXEMPT_FILES: &[&str] = &["raft/identity/src/files.rs"];
-
 #[test]
 fn crates_depend_only_on_lower_layers() {
     let mut wrong = Vec::new();
@@ -227,12 +224,6 @@ fn pure_crates_use_no_io_threads_or_clocks() {
         }
         visit(&folders[*name].join("src"), &mut |path| {
             let relative = path.strip_prefix(&root).expect("below the root");
-            if IO_EXEMPT_FILES
-                .iter()
-                .any(|kept| Path::new(kept) == relative)
-            {
-                return;
-            }
             for (number, word) in std_io_uses(path) {
                 let relative = relative.display();
                 wrong.push(format!("{name} is pure: {word} in {relative}:{number}"));
@@ -267,6 +258,7 @@ fn unsafe_code_appears_only_in_allowed_files() {
         "forwarding/src/io/device/ethtool.rs",
         "forwarding/src/io/device/lookup.rs",
         "forwarding/xdp/src/layout.rs",
+        "proto/runtime/src/resident.rs",
         "proto/runtime/src/scheduling.rs",
         "forwarding/xdp/src/receiver.rs",
         "forwarding/xdp/src/syscall.rs",

@@ -21,13 +21,14 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use cli::{ClusterCommand, MachineArgs, MembersAction};
-use identity::{MemberKey, files};
+use identity::MemberKey;
+use runtime::files;
 use serde_json::{Value, json};
 
 use crate::process::client::{client, client_runtime};
 
 pub(crate) use inspect::{inspect, world_readable_keys};
-pub(crate) use seeds::sync_member_list;
+pub(crate) use seeds::MemberListWriter;
 
 /// Name of the directory beside node.toml that holds the member's certificates and keys.
 const IDENTITY_DIR: &str = "identity";
@@ -162,22 +163,7 @@ impl MemberPaths {
     /// Checks for free disk space by writing and deleting a file of `REQUIRED_FREE_BYTES` bytes in both directories.
     fn check_free_space(&self) -> anyhow::Result<()> {
         for directory in [&self.directory, &self.identity_dir] {
-            let path = directory.join("room");
-            let written = files::replace(
-                &path,
-                &" ".repeat(REQUIRED_FREE_BYTES),
-                files::Readers::Owner,
-            );
-            // Also remove the temporary file that a failed write leaves behind.
-            for left in [path.with_file_name("room.new"), path] {
-                match std::fs::remove_file(&left) {
-                    Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                        return Err(error)
-                            .with_context(|| format!("cannot remove {}", left.display()));
-                    }
-                    Ok(()) | Err(_) => {}
-                }
-            }
+            let written = files::check_writable(&directory.join("room"), REQUIRED_FREE_BYTES);
             written.with_context(|| {
                 format!(
                     "{} kB are needed in {}",

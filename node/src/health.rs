@@ -1,8 +1,9 @@
 //! Computes this node's readiness, verified against the committed session table, and the HA verdict from the
 //! status of both nodes.
+//!
+//! The monitor evaluates after each change of an input, and once a second. While a timer of a check runs, it polls.
 
 mod address_conflicts;
-mod candidates;
 pub(crate) mod conditions;
 mod drill;
 mod groups;
@@ -17,27 +18,32 @@ use std::time::Duration;
 
 use config::Valid;
 use ha::readiness::{GroupFacts, MAX_LAG, TableSummary};
-use ha::verdict::{NodeFacts, PairFacts, Verdict as Word, VerdictReport};
+use ha::report::MAX_REPORT_AGE;
+use ha::verdict::{Maintenance, NodeFacts, PairFacts, Verdict, VerdictReport};
 use ha::{Assessment, NodeRole, ReadinessFacts};
 use raft::{Cluster, GroupStatus, Health, MemberRole};
-use runtime::{Clock, Shutdown, watch};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
 use types::{Instant, Name, Revision};
 
 use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
-use crate::process::threads::{ThreadSampler, ThreadStats};
 use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
-use candidates::CandidateAlarms;
 use conditions::ConditionStatus;
 use storage::DiskAlarm;
 use traffic::accepted_packet_counts;
 
-/// How often readiness and the HA verdict are evaluated.
+/// How often the status report is sent to the peer when nothing changes.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The polling interval while a timer of a check runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often thread statistics are sampled.
-const THREAD_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between two evaluations, which limits the load during a burst of changes.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+/// How long polling continues after a change of role, peer, revision or verdict. It exceeds the checks' grace periods.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// How long the committed and installed session tables count as equal after they last matched. Under load they usually
 /// differ by the changes in flight.
 const TABLE_MATCH_VALIDITY: Duration = Duration::from_secs(3);
@@ -50,7 +56,7 @@ pub(crate) struct HealthSnapshot {
     pub(crate) installed_table: TableSummary,
     pub(crate) lag: Duration,
     pub(crate) judgement: VerdictReport,
-    /// The status of both nodes that the verdict is based on; `None` before the first poll.
+    /// The status of both nodes that the verdict is based on; `None` before the first evaluation.
     pub(crate) pair: Option<Arc<PairFacts>>,
 }
 
@@ -66,7 +72,7 @@ impl Default for HealthSnapshot {
             installed_table: TableSummary::default(),
             lag: Duration::ZERO,
             judgement: VerdictReport {
-                verdict: Word::Unprotected,
+                verdict: Verdict::Unprotected,
                 failed: Vec::new(),
             },
             pair: None,
@@ -74,7 +80,7 @@ impl Default for HealthSnapshot {
     }
 }
 
-/// Polls all subsystems, and publishes readiness and the HA verdict.
+/// Reads the state of all subsystems, and publishes readiness and the HA verdict.
 pub(crate) struct HealthMonitor {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
@@ -86,17 +92,24 @@ pub(crate) struct HealthMonitor {
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) verdict: watch::Sender<HealthSnapshot>,
-    pub(crate) thread_stats: watch::Sender<ThreadStats>,
     pub(crate) data_directory: PathBuf,
     pub(crate) started_with: Arc<Valid>,
     /// Virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
     pub(crate) services: watch::Receiver<measured::ServiceReport>,
+    pub(crate) inputs: Inputs,
+    pub(crate) state: HealthState,
 }
 
-/// State that the health monitor keeps between polls.
+/// State that the health monitor keeps between evaluations.
 #[derive(Debug, Default)]
-struct PollState {
+pub(crate) struct HealthState {
+    evaluated_at: Instant,
+    /// When the next evaluation is due, and the next periodic status report.
+    evaluate_at: Instant,
+    report_at: Instant,
+    /// Until when the monitor polls; see [`SETTLE_TIME`].
+    settles_at: Instant,
     drops: traffic::RecentDrops,
     /// When the committed and installed session tables last matched.
     tables_matched_at: Option<Instant>,
@@ -109,6 +122,7 @@ struct PollState {
     peer_down_at: Option<Instant>,
     /// When the peer was last up on at least one HA link.
     peer_seen_at: Option<Instant>,
+    was_peer_up: Option<bool>,
     /// The role and interface lists in the last status message to the peer. A change triggers a new message at once.
     last_sent_status: Option<(NodeRole, [Vec<Name>; 3])>,
     /// The traffic faults in the last status message to the peer.
@@ -117,13 +131,13 @@ struct PollState {
     defended_at: Option<Instant>,
     /// When an address conflict was last logged.
     conflict_logged_at: Option<Instant>,
-    /// The last logged verdict, and the verdict of the previous poll.
-    logged_verdict: Option<Word>,
-    previous_verdict: Option<Word>,
+    /// The last logged verdict, and the latest one with the time at which it first appeared.
+    logged_verdict: Option<Verdict>,
+    latest_verdict: Option<(Verdict, Instant)>,
     /// The state of the low-disk-space alarm.
     disk: DiskAlarm,
-    /// The superseded configurations seen at the last poll.
-    candidates: CandidateAlarms,
+    /// The superseded configurations seen at the last evaluation.
+    candidates: Vec<Name>,
     /// Since when the peer has been running a different configuration.
     peer_config_differs_since: Option<Instant>,
     /// The number of invalid datagrams received on the HA links, and when it last increased.
@@ -132,83 +146,111 @@ struct PollState {
     damaged_stores: Vec<PathBuf>,
 }
 
-impl HealthMonitor {
-    /// Evaluates the node's health periodically until the subsystem stops.
-    pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut poll_state = PollState::default();
-        let mut meter = ThreadSampler::default();
-        let mut metered = Instant::START;
-        loop {
-            let now = self.clock.now();
-            let (verdict, facts) = self.evaluate(&mut poll_state);
-            let is_metered = now - metered >= THREAD_SAMPLE_INTERVAL;
-            // Send changes at once: the active node bases placement decisions on them.
-            if poll_state.needs_immediate_report(&facts) || is_metered || self.is_active_for_drill()
-            {
-                let tally = accepted_packet_counts(&self.data_plane, self.clock);
-                let report = pair::report(facts, &self.drift.get(), tally);
-                status_message::send(&self.cluster.state, report);
-            }
-            let valid = Arc::clone(&self.running.get().valid);
-            let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
-            if is_metered {
-                poll_state.damaged_stores = raft::damaged_stores(&self.data_directory);
-                let (processors, opened) = (
-                    self.data_plane.status().processors(),
-                    self.data_plane.status().counts().opened,
-                );
-                self.thread_stats
-                    .send(meter.sample(now, processors, opened, limits));
-                metered = now;
-            } else if let Some(limits) = limits {
-                self.thread_stats
-                    .send_if_modified(|stats| meter.end_windows(stats, limits, now));
-            }
-            self.update_fabric_link_health();
-            self.log_readiness_change(&verdict);
-            poll_state.log_verdict_change(&verdict.judgement);
-            self.verdict.send(verdict);
-            // Cancel safe: both branches only wait.
-            tokio::select! {
-                () = self.clock.tick(POLL_INTERVAL) => {}
-                () = shutdown.requested() => return,
-            }
-        }
+impl Actor for HealthMonitor {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
     }
 
-    fn evaluate(&self, poll_state: &mut PollState) -> (HealthSnapshot, NodeFacts) {
-        let now = self.clock.now();
-        let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
-        let drift = self.drift.cloned();
-        let total = self.cluster.state.total_digest();
-        let committed_table = TableSummary {
-            sessions: total.sessions,
-            checksum: total.sum,
-        };
-        let counts = self.data_plane.status().counts();
-        let installed_table = TableSummary {
-            sessions: counts.sessions,
-            checksum: counts.digest,
-        };
-        if committed_table == installed_table {
-            poll_state.tables_matched_at = Some(now);
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.state.evaluate_at)
+    }
+
+    async fn handle(&mut self, event: Event<InputChanged>, now: Instant) {
+        let earliest = self.state.evaluated_at + MIN_INTERVAL;
+        if event != Event::Started && now < earliest {
+            self.state.evaluate_at = earliest;
+            return;
         }
-        poll_state.tables_matched_at = poll_state
-            .tables_matched_at
-            .max(pair::tables_verified_at(&drift));
-        let proven = poll_state
-            .tables_matched_at
-            .is_some_and(|at| now - at <= TABLE_MATCH_VALIDITY);
-        let lag = poll_state.lag(state.applied, state.last_log, now);
+        let mut state = std::mem::take(&mut self.state);
+        let is_report_due = now >= state.report_at;
+        if is_report_due {
+            state.report_at = self.clock.next_tick(REPORT_INTERVAL);
+            state.damaged_stores = raft::damaged_stores(&self.data_directory);
+        }
+        let (snapshot, facts) = self.evaluate(&mut state, now);
+        // Send changes at once: the active node bases placement decisions on them.
+        if state.needs_immediate_report(&facts) || is_report_due || self.is_active_for_drill() {
+            let counts = accepted_packet_counts(&self.data_plane, self.clock);
+            let report = pair::report(facts, &self.drift.get(), counts);
+            status_message::send(&self.cluster.state, report);
+        }
+        self.update_fabric_link_health();
+        self.log_readiness_change(&snapshot);
+        state.log_verdict_change(&snapshot.judgement, now);
+        if self.verdict.get().summary() != snapshot.summary() {
+            state.settles_at = now + SETTLE_TIME;
+        }
+        state.evaluated_at = now;
+        state.evaluate_at = self.next_evaluation(&state, &snapshot, now);
+        self.state = state;
+        self.verdict.send(snapshot);
+    }
+}
+
+impl HealthSnapshot {
+    /// The values whose change starts a grace period in some check.
+    fn summary(&self) -> impl PartialEq + use<> {
+        let pair = self.pair.as_deref();
+        let here = pair.map(|it| (it.here.active, it.here.revision, it.here.running));
+        let peer = pair.and_then(|it| it.peer.as_ref()).map(|peer| {
+            let running = peer.report.as_ref().map(|it| it.running);
+            (peer.has_heartbeats, peer.active, running)
+        });
+        (self.assessment.role, self.judgement.verdict, here, peer)
+    }
+}
+
+impl HealthMonitor {
+    /// When a check can next change its result without a change of an input.
+    fn next_evaluation(
+        &self,
+        state: &HealthState,
+        latest: &HealthSnapshot,
+        now: Instant,
+    ) -> Instant {
+        let statuses = self.roles.statuses();
+        let is_polling = now < state.settles_at
+            || state.unapplied_entry.is_some()
+            || latest.committed_table != latest.installed_table && !self.roles.is_active()
+            || self.is_active_for_drill()
+            || latest.pair.as_deref().is_some_and(needs_polling);
+        let poll_at = is_polling.then(|| self.clock.next_tick(POLL_INTERVAL));
+        let report_expiry = self.drift.get().peer().map(|it| it.at + MAX_REPORT_AGE);
+        let fabric_timeout = self
+            .roles
+            .fabric_deadline(self.data_plane.fabric().worked_at());
+        let start_holds = statuses.iter().map(|it| it.ready_at);
+        let adverts = statuses.iter().flat_map(|it| &it.members);
+        // The audit at each tick usually triggers the periodic evaluation, so that the report includes its result.
+        let periodic = state.report_at + POLL_INTERVAL;
+        [poll_at, report_expiry, fabric_timeout]
+            .into_iter()
+            .flatten()
+            .chain(start_holds)
+            .chain(adverts.filter_map(groups::advertisement_deadline))
+            .filter(|at| *at > now)
+            .fold(periodic, Instant::min)
+    }
+
+    fn evaluate(&self, history: &mut HealthState, now: Instant) -> (HealthSnapshot, NodeFacts) {
+        let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
+        let drift = self.drift.get();
+        let [committed_table, installed_table] = self.table_summaries();
+        let is_verified =
+            history.are_tables_verified(committed_table == installed_table, &drift, now);
+        let lag = history.lag(state.applied, state.last_log, now);
         let storage = self.cluster.control.storage();
-        poll_state.check_disk_space(&storage);
+        history.check_disk_space(&storage);
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let revision = self.cluster.control.state().revision();
         let running_revision = self.running.get().revision;
+        let interfaces_down = self.interfaces_down(&statuses);
         let facts = ReadinessFacts {
             revision,
-            running: poll_state.effective_running_revision(revision, running_revision, now),
+            running: history.effective_running_revision(revision, running_revision, now),
             active: self.roles.epoch(),
             standby_groups: self.roles.standby_group_count(),
             is_peer_reachable: peer.is_none() || self.roles.is_peer_reachable(),
@@ -221,11 +263,11 @@ impl HealthMonitor {
                 &state,
             ),
             start_hold: start_hold(&statuses, now),
-            interfaces_down: self.interfaces_down(&statuses),
-            unavailable: self.unavailable(&self.interfaces_down(&statuses)),
+            unavailable: self.unavailable(&interfaces_down),
+            interfaces_down,
             storage_error: storage.fault(now),
             committed: committed_table,
-            installed: if proven {
+            installed: if is_verified {
                 committed_table
             } else {
                 installed_table
@@ -233,12 +275,12 @@ impl HealthMonitor {
         };
         let assessment = ha::readiness::assess(&facts);
         let (own, groups) = ((&facts, &assessment), [&control, &state]);
-        poll_state.record_peer_liveness(statuses.first().map(Arc::as_ref), now);
-        let beside = (&drift, statuses.as_slice());
-        let storage = poll_state.storage(&storage, &facts);
-        let here = self.node_facts(own, groups, storage, beside, poll_state, now);
-        let pair = self.pair_facts(here.clone(), (peer, poll_state), groups, beside, now);
-        poll_state.log_candidate_changes(&pair.candidates);
+        history.record_peer_liveness(statuses.first().map(Arc::as_ref), now);
+        let beside = (&*drift, statuses.as_slice());
+        let storage = history.storage(&storage, &facts);
+        let here = self.node_facts(own, groups, storage, beside, history, now);
+        let pair = self.pair_facts(here.clone(), (peer, history), groups, beside, now);
+        history.log_candidate_changes(&pair.candidates);
         let verdict = HealthSnapshot {
             assessment,
             committed_table,
@@ -248,6 +290,17 @@ impl HealthMonitor {
             pair: Some(Arc::new(pair)),
         };
         (verdict, here)
+    }
+
+    /// Summarizes the committed and the installed session table.
+    fn table_summaries(&self) -> [TableSummary; 2] {
+        let committed = self.cluster.state.total_digest();
+        let installed = self.data_plane.status().counts();
+        [
+            (committed.sessions, committed.sum),
+            (installed.sessions, installed.digest),
+        ]
+        .map(|(sessions, checksum)| TableSummary { sessions, checksum })
     }
 
     fn group_facts(&self, status: &GroupStatus, lag: Duration) -> GroupFacts {
@@ -282,7 +335,15 @@ impl HealthMonitor {
     }
 }
 
-impl PollState {
+impl HealthState {
+    /// Whether the session tables are equal now (`is_equal`), or were equal or audited recently.
+    fn are_tables_verified(&mut self, is_equal: bool, drift: &DriftStatus, now: Instant) -> bool {
+        let latest = is_equal.then_some(now).or(pair::tables_verified_at(drift));
+        self.tables_matched_at = self.tables_matched_at.max(latest);
+        self.tables_matched_at
+            .is_some_and(|at| now.saturating_since(at) <= TABLE_MATCH_VALIDITY)
+    }
+
     /// Returns how long the tracked log entry has been waiting to be applied. A backlog alone is not lag, because there
     /// is always one under load.
     fn lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
@@ -326,56 +387,70 @@ impl PollState {
 
     fn record_peer_liveness(&mut self, redundancy: Option<&vrrp::GroupStatus>, now: Instant) {
         let mut links = redundancy.iter().flat_map(|status| &status.links);
-        let last = if links.any(|link| link.up) {
-            &mut self.peer_seen_at
-        } else {
-            &mut self.peer_down_at
-        };
-        *last = Some(now);
+        let is_up = links.any(|link| link.up);
+        // A change triggers an evaluation, so the previous state has lasted until now.
+        let was_up = self.was_peer_up.replace(is_up).unwrap_or(is_up);
+        if is_up || was_up {
+            self.peer_seen_at = Some(now);
+        }
+        if !is_up || !was_up {
+            self.peer_down_at = Some(now);
+        }
     }
 
     /// Logs each superseded configuration once when it appears, and once when an operator drops it.
     fn log_candidate_changes(&mut self, names: &[Name]) {
-        for change in self.candidates.update(names) {
-            match change {
-                candidates::CandidateAlarmChange::Raised(name) => tracing::warn!(
-                    event = "candidate",
-                    %name,
-                    "a configuration committed during a partition was superseded: read it with 'tandem show config \
-                     --candidate {name}'"
-                ),
-                candidates::CandidateAlarmChange::Cleared(name) => tracing::info!(
-                    event = "candidate-over",
-                    %name,
-                    "candidate configuration dropped"
-                ),
-            }
+        for name in names.iter().filter(|it| !self.candidates.contains(it)) {
+            tracing::warn!(
+                event = "candidate",
+                %name,
+                "a configuration committed during a partition was superseded: read it with 'tandem show config \
+                 --candidate {name}'"
+            );
         }
+        for name in self.candidates.iter().filter(|it| !names.contains(it)) {
+            tracing::info!(event = "candidate-over", %name, "candidate configuration dropped");
+        }
+        self.candidates = names.to_vec();
     }
 
-    /// Logs a verdict change once two consecutive polls show it. During a switchover, both nodes or neither may briefly
+    /// Logs a verdict once it has lasted for [`POLL_INTERVAL`]. During a switchover, both nodes or neither may briefly
     /// appear active.
-    fn log_verdict_change(&mut self, judgement: &VerdictReport) {
-        let now = judgement.verdict;
-        if self.previous_verdict.replace(now) != Some(now) || self.logged_verdict == Some(now) {
+    fn log_verdict_change(&mut self, judgement: &VerdictReport, now: Instant) {
+        let verdict = judgement.verdict;
+        self.latest_verdict
+            .take_if(|(latest, _)| *latest != verdict);
+        let (_, since) = *self.latest_verdict.get_or_insert((verdict, now));
+        if now - since < POLL_INTERVAL || self.logged_verdict == Some(verdict) {
             return;
         }
         let before = self
             .logged_verdict
-            .replace(now)
-            .unwrap_or(Word::Unprotected);
+            .replace(verdict)
+            .unwrap_or(Verdict::Unprotected);
         let checks: Vec<_> = judgement
             .failed
             .iter()
             .map(|failed| format!("{}: {}", failed.check.as_str(), failed.found))
             .collect();
         let checks = checks.join("; ");
-        if now > before {
-            tracing::warn!(event = "verdict", verdict = %now, %before, checks, "HA verdict worsened");
+        if verdict > before {
+            tracing::warn!(event = "verdict", %verdict, %before, checks, "HA verdict worsened");
         } else {
-            tracing::info!(event = "verdict", verdict = %now, %before, checks, "HA verdict changed");
+            tracing::info!(event = "verdict", %verdict, %before, checks, "HA verdict changed");
         }
     }
+}
+
+/// Whether `pair` shows a fault whose end has no notification, or a period that ends before the next tick.
+fn needs_polling(pair: &PairFacts) -> bool {
+    let ends_soon = |it: &Maintenance| matches!(it, Maintenance::Node { left, .. } if *left <= REPORT_INTERVAL * 2);
+    let witness_silence = pair.witness.as_ref().and_then(|it| it.last_seen_ago);
+    !pair.here.address_conflicts.is_empty()
+        || !pair.here.missing_adverts_on.is_empty()
+        || pair.is_fabric_down
+        || pair.maintenance.iter().any(ends_soon)
+        || witness_silence.is_some_and(|it| (REPORT_INTERVAL * 2..SETTLE_TIME).contains(&it))
 }
 
 fn start_hold(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
@@ -388,54 +463,77 @@ mod tests {
     use super::*;
 
     #[test]
+    fn verdict_is_logged_only_after_it_has_lasted_for_a_poll_interval() {
+        let mut state = HealthState::default();
+        let (good, bad) = (Verdict::Protected, Verdict::Degraded);
+        let logged = [
+            (good, 0),
+            (good, 100),
+            (bad, 200),
+            (bad, 220),
+            (good, 240),
+            (bad, 260),
+            (bad, 360),
+        ]
+        .map(|(verdict, ms)| {
+            let report = VerdictReport {
+                verdict,
+                failed: Vec::new(),
+            };
+            state.log_verdict_change(&report, Instant::START + Duration::from_millis(ms));
+            state.logged_verdict
+        });
+        assert_eq!(logged[0], None);
+        assert_eq!(logged[1..6], [Some(good); 5]);
+        assert_eq!(logged[6], Some(bad));
+    }
+
+    #[test]
     fn replication_lag_is_the_age_of_the_oldest_unapplied_entry() {
-        let mut poll_state = PollState::default();
+        let mut history = HealthState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         for entry in 1..=20 {
             assert_eq!(
-                poll_state.lag(entry - 1, entry, at(entry * 200)),
+                history.lag(entry - 1, entry, at(entry * 200)),
                 Duration::ZERO
             );
         }
-        assert_eq!(
-            poll_state.lag(19, 25, at(4_900)),
-            Duration::from_millis(900)
-        );
-        assert_eq!(poll_state.lag(2, 2, at(5_000)), Duration::ZERO, "a new log");
+        assert_eq!(history.lag(19, 25, at(4_900)), Duration::from_millis(900));
+        assert_eq!(history.lag(2, 2, at(5_000)), Duration::ZERO, "a new log");
     }
 
     #[test]
     fn running_revision_is_reported_as_outdated_only_after_a_grace_period() {
-        let mut poll_state = PollState::default();
+        let mut history = HealthState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         let (first, second) = (Revision(1), Revision(2));
         assert_eq!(
-            poll_state.effective_running_revision(first, Revision(0), at(0)),
+            history.effective_running_revision(first, Revision(0), at(0)),
             Revision(0),
             "none runs yet"
         );
         assert_eq!(
-            poll_state.effective_running_revision(first, first, at(100)),
+            history.effective_running_revision(first, first, at(100)),
             first
         );
         assert_eq!(
-            poll_state.effective_running_revision(second, first, at(200)),
+            history.effective_running_revision(second, first, at(200)),
             second
         );
         assert_eq!(
-            poll_state.effective_running_revision(second, first, at(1_199)),
+            history.effective_running_revision(second, first, at(1_199)),
             second
         );
         assert_eq!(
-            poll_state.effective_running_revision(second, first, at(1_200)),
+            history.effective_running_revision(second, first, at(1_200)),
             first
         );
         assert_eq!(
-            poll_state.effective_running_revision(second, second, at(1_300)),
+            history.effective_running_revision(second, second, at(1_300)),
             second
         );
         assert_eq!(
-            poll_state.effective_running_revision(Revision(3), second, at(9_000)),
+            history.effective_running_revision(Revision(3), second, at(9_000)),
             Revision(3)
         );
     }

@@ -15,7 +15,7 @@ mod service_link;
 
 use anyhow::Context as _;
 use config::bootstrap::Hook;
-use runtime::{Shutdown, Subsystem, watch};
+use runtime::{Subsystem, watch};
 
 pub(crate) use client_link::ClientLink;
 pub(crate) use context::{Context, Status};
@@ -30,16 +30,25 @@ pub(crate) fn start(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let run = move |shutdown: Shutdown| {
-        runtime.block_on(async {
-            // Cancel safe: only the hooks end, at shutdown. The devices exist until the last hook has run.
-            tokio::select! {
-                () = hooks::run(&context, &hooks, &status, shutdown) => {}
-                () = advertise::run(&context) => {}
-                () = host::run(&context, !hooks.is_empty(), &status) => {}
-            }
-            host::clean_up().await;
-        });
+    let (actors, clock) = (subsystem.actors(), context.clock);
+    let run = move |shutdown: runtime::Shutdown| {
+        // The devices exist until the last hook has run.
+        let devices = Subsystem::default();
+        let host = host::HostLinks::new(context.clone(), !hooks.is_empty(), status.clone());
+        let host = actors.run("host links", clock, host, devices.shutdown());
+        let advertisers = advertise::Advertisers::new(context.clone());
+        let advertisers = actors.run(
+            "router advertisements",
+            clock,
+            advertisers,
+            shutdown.clone(),
+        );
+        let hooks = hooks::HookRunner::new(&context, hooks, status);
+        let hooks = async {
+            actors.run("hooks", clock, hooks, shutdown).await;
+            drop(devices);
+        };
+        runtime.block_on(async { tokio::join!(hooks, advertisers, host) });
     };
     subsystem
         .spawn_thread("local-services", run)

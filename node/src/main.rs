@@ -112,6 +112,7 @@ enum ProcessKind {
 }
 
 fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
+    runtime::resident::configure_allocator();
     crate::telemetry::subscriber::install(matches!(kind, ProcessKind::Node));
     if matches!(kind, ProcessKind::Node)
         && let Err(refusal) = runtime::resident::lock_process_memory()

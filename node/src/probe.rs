@@ -5,17 +5,17 @@
 //! ARP or Neighbor Discovery from this node's own address, because the kernel has no address there. Any other
 //! target gets an ICMP echo through the kernel.
 
-mod link;
-
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, Node, Router};
+use pnet_datalink::Channel;
 use runtime::Clock;
 use socket2::{Domain, Protocol, Socket, Type};
-use types::{Name, VlanId};
+use types::{MacAddr, Name, VlanId};
 use wire::icmp::Echo;
+use wire::presence;
 
 /// How long a probe waits for a reply.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
@@ -79,16 +79,12 @@ impl ProbeDestination {
     /// Sends a probe and returns whether a reply arrived. Blocks for up to `PROBE_TIMEOUT`, so call it on a blocking
     /// thread.
     pub(crate) fn probe(&self, clock: Clock) -> bool {
-        let asked = match &self.path {
-            ProbePath::OnLink(OnLink {
-                device,
-                vlan,
-                source,
-            }) => link::probe_any(device, &[(*vlan, *source, self.address)], clock),
+        let answered = match &self.path {
+            ProbePath::OnLink(link) => solicit(link, self.address, clock),
             ProbePath::OwnAddress => Ok(false),
             ProbePath::Kernel => ping_via_kernel(self.address, clock),
         };
-        asked.unwrap_or_else(|error| {
+        answered.unwrap_or_else(|error| {
             tracing::debug!(neighbour = %self.address, %error, "cannot probe the neighbour");
             false
         })
@@ -96,8 +92,8 @@ impl ProbeDestination {
 }
 
 /// The unspecified address of the target's family, the probe source for a node without an address (RFC 5227, RFC 4862).
-const fn unspecified(asked: IpAddr) -> IpAddr {
-    match asked {
+const fn unspecified(target: IpAddr) -> IpAddr {
+    match target {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
     }
@@ -133,6 +129,33 @@ fn is_own_address(address: IpAddr, router: &Router) -> bool {
     addresses.any(|own| own.interface.ip == address || own.interface.utility == Some(address))
 }
 
+/// Sends an ARP request or Neighbor Solicitation, and returns whether `target` replied in time.
+fn solicit(link: &OnLink, target: IpAddr, clock: Clock) -> io::Result<bool> {
+    let mut devices = pnet_datalink::interfaces().into_iter();
+    let device = devices.find(|it| it.name == link.device);
+    let device = device.ok_or(io::ErrorKind::NotFound)?;
+    let mac = device.mac.map(|mac| MacAddr(mac.octets()));
+    let mac = mac.ok_or_else(|| io::Error::other("the device has no MAC address"))?;
+    let config = pnet_datalink::Config {
+        read_timeout: Some(READ_TIMEOUT),
+        promiscuous: false,
+        ..pnet_datalink::Config::default()
+    };
+    let Channel::Ethernet(mut sender, mut receiver) = pnet_datalink::channel(&device, config)?
+    else {
+        return Err(io::Error::other("the device is not an Ethernet device"));
+    };
+    let (mut frame, mut tagged) = (Vec::new(), Vec::new());
+    presence::neighbor_request(&mut frame, (mac, link.source), (None, target))
+        .map_err(io::Error::other)?;
+    wire::vlan::push(&mut tagged, &frame, link.vlan);
+    let sent = sender.send_to(&tagged, None);
+    sent.ok_or_else(|| io::Error::other("the send buffer is full"))??;
+    wait_for_reply(clock, || {
+        Ok(presence::neighbor_reply(receiver.next()?, target).is_some())
+    })
+}
+
 fn ping_via_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
     let (domain, protocol) = match target {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
@@ -147,26 +170,25 @@ fn ping_via_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
     let sequence = u16::try_from(clock.unix_millis() & 0xffff).unwrap_or_default();
     let echo = Echo::new(remote.ip(), id);
     socket.send(&echo.request(sequence))?;
-    let until = clock.now() + PROBE_TIMEOUT;
     let mut packet = [0; 1024];
-    while clock.now() < until {
-        match io::Read::read(&mut &socket, &mut packet) {
-            Ok(length) if echo.is_reply(packet.get(..length).unwrap_or_default(), sequence) => {
-                return Ok(true);
-            }
-            Ok(_) => {}
-            Err(error) if is_timeout(&error) => {}
-            Err(error) => return Err(error),
+    wait_for_reply(clock, || {
+        let length = io::Read::read(&mut &socket, &mut packet)?;
+        Ok(echo.is_reply(packet.get(..length).unwrap_or_default(), sequence))
+    })
+}
+
+/// Calls `read`, which reads one packet, until it reports the reply or [`PROBE_TIMEOUT`] has passed.
+fn wait_for_reply(clock: Clock, mut read: impl FnMut() -> io::Result<bool>) -> io::Result<bool> {
+    use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
+    let deadline = clock.now() + PROBE_TIMEOUT;
+    while clock.now() < deadline {
+        match read() {
+            Ok(false) => {}
+            Err(error) if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) => {}
+            done @ (Ok(true) | Err(_)) => return done,
         }
     }
     Ok(false)
-}
-
-fn is_timeout(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted
-    )
 }
 
 #[cfg(test)]

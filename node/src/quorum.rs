@@ -13,17 +13,20 @@ use ha::quorum_policy::{
 };
 use raft::{Control, Health, MemberKind};
 use raft_state::ForcedQuorumReason;
-use runtime::{Clock, Shutdown, watch};
+use runtime::{Actor, Clock, actor, watch};
 use types::{Instant, Name};
 
 use crate::configuration::running::RunningConfig;
 use crate::plan;
 use crate::probe::ProbeDestination;
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::{NodeIdentity, Peer};
 use crate::roles::Roles;
 use probes::{ProbeTarget, Probes};
 
-/// How often the quorum and the peer are polled.
+/// The sampling interval while there is a quorum and the peer is reachable.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The sampling interval otherwise. The policy treats a longer gap as a stall of this node.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a message from the peer counts as evidence that it is alive.
 const PEER_EVIDENCE_TTL: Duration = Duration::from_secs(2);
@@ -31,7 +34,7 @@ const PEER_EVIDENCE_TTL: Duration = Duration::from_secs(2);
 pub(crate) const RAFT_CONNECTION: &str = "the Raft connection";
 
 /// The quorum monitor's state, which operators see and against which their requests are checked.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct QuorumStatus {
     pub(crate) policy: QuorumLossPolicy,
     pub(crate) verdict: QuorumDecision,
@@ -51,12 +54,18 @@ pub(crate) struct QuorumMonitor {
     pub(crate) tie_breakers: Vec<IpAddr>,
     /// Publishes the quorum status; `None` while this node has no peer.
     pub(crate) view: watch::Sender<Option<QuorumStatus>>,
+    pub(crate) inputs: Inputs,
+    /// `None` while this node has no peer.
+    pub(crate) evidence: Option<PeerEvidence>,
 }
 
-/// State that the quorum monitor keeps between polls.
-#[derive(Default)]
-struct PollState {
-    /// The number of advertisements received on each shared device, as of the last poll.
+/// What this node has observed of one peer.
+pub(crate) struct PeerEvidence {
+    peer: Peer,
+    policy: QuorumLossPolicy,
+    machine: ForceQuorumMachine,
+    sample_at: Instant,
+    /// The number of advertisements received on each shared device, as of the last sample.
     adverts: BTreeMap<String, u64>,
     /// When the peer was last seen on each link or device.
     last_seen: BTreeMap<Name, Instant>,
@@ -74,50 +83,64 @@ pub(crate) fn policy(without_quorum: &WithoutQuorum) -> (QuorumLossPolicy, Vec<I
     }
 }
 
-impl QuorumMonitor {
-    /// Monitors the peer until the subsystem stops. The collected evidence is discarded when the peer changes.
-    pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        loop {
-            let peer = self.site.peer();
-            // Cancel safe: monitoring restarts from scratch for the new peer.
-            tokio::select! {
-                () = self.monitor_peer(peer.as_ref()) => {}
-                () = self.site.wait_for_peer_change(peer.as_ref()) => {}
-                () = shutdown.requested() => return,
-            }
-        }
+impl Actor for QuorumMonitor {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
     }
 
-    /// Polls `peer` and applies the quorum-loss policy. Never returns.
-    async fn monitor_peer(&self, peer: Option<&Peer>) {
-        let Some(peer) = peer else {
-            self.view.send(None);
-            return std::future::pending().await;
+    fn deadline(&self) -> Option<Instant> {
+        self.evidence.as_ref().map(|it| it.sample_at)
+    }
+
+    async fn handle(&mut self, _: actor::Event<InputChanged>, now: Instant) {
+        let (known, policy) = (self.evidence.take(), self.effective_policy());
+        let Some(peer) = self.site.peer() else {
+            self.view.send_if_changed(None);
+            return;
         };
-        let mut policy = self.effective_policy();
-        let mut machine = ForceQuorumMachine::new(policy);
-        let mut poll_state = PollState::default();
-        loop {
-            // A witness may join or leave at run time, which changes the policy at once.
-            if policy != self.effective_policy() {
-                policy = self.effective_policy();
-                machine = ForceQuorumMachine::new(policy);
+        // The evidence starts again when the peer changes, or a witness joins or leaves.
+        let known = known.filter(|it| it.peer == peer && it.policy == policy);
+        let mut evidence = known.unwrap_or_else(|| PeerEvidence {
+            peer,
+            policy,
+            machine: ForceQuorumMachine::new(policy),
+            sample_at: now,
+            adverts: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
+            probes: Probes::default(),
+        });
+        let facts = self.collect_facts(&mut evidence, now);
+        let is_idle = facts.quorum
+            && !facts.links_up.is_empty()
+            && (self.roles.is_peer_reachable() || self.roles.first().is_none());
+        evidence.sample_at = self.clock.next_tick(if is_idle {
+            IDLE_INTERVAL
+        } else {
+            POLL_INTERVAL
+        });
+        let actions = evidence
+            .machine
+            .handle(Event::Sample(facts), self.clock.now());
+        self.view.send_if_changed(Some(QuorumStatus {
+            policy,
+            verdict: evidence.machine.verdict().clone(),
+            peer_seen_on: evidence.last_seen.keys().cloned().collect(),
+        }));
+        self.evidence = Some(evidence);
+        for action in actions {
+            match action {
+                Action::Report(verdict) => report(&verdict),
+                Action::ForceQuorum { silent_for } => self.force_quorum(silent_for).await,
             }
-            let facts = self.collect_facts(peer, &mut poll_state).await;
-            let actions = machine.handle(Event::Sample(facts), self.clock.now());
-            self.publish_status(policy, &machine, &poll_state);
-            for action in actions {
-                match action {
-                    Action::Report(verdict) => report(&verdict),
-                    Action::ForceQuorum { silent_for } => self.force_quorum(silent_for).await,
-                }
-            }
-            self.clock.tick(POLL_INTERVAL).await;
         }
     }
+}
 
-    async fn collect_facts(&self, peer: &Peer, poll_state: &mut PollState) -> QuorumFacts {
-        let now = self.clock.now();
+impl QuorumMonitor {
+    fn collect_facts(&self, evidence: &mut PeerEvidence, now: Instant) -> QuorumFacts {
+        let peer = &evidence.peer;
         let quorum = self.has_quorum();
         let redundancy = self.roles.statuses();
         let mut links_up: Vec<Name> = redundancy
@@ -139,7 +162,7 @@ impl QuorumMonitor {
         let mut adverts_on = Vec::new();
         for member in redundancy.iter().flat_map(|status| &status.members) {
             let device = format!("{} {}", member.device, member.family);
-            let before = poll_state.adverts.insert(device, member.adverts_received);
+            let before = evidence.adverts.insert(device, member.adverts_received);
             let received = before.is_some_and(|before| before != member.adverts_received);
             let device = Name::from(member.device.as_str());
             // List a device once, although IPv4 and IPv6 have separate virtual routers.
@@ -147,45 +170,37 @@ impl QuorumMonitor {
                 adverts_on.push(device);
             }
         }
-        poll_state.probes.collect(now).await;
-        if !quorum && poll_state.probes.is_due(now) {
-            poll_state
+        evidence.probes.collect(now);
+        if !quorum && evidence.probes.is_due(now) {
+            evidence
                 .probes
                 .start_round(self.probe_targets(peer), self.clock, now);
         }
         // Only an active node advertises, so a live standby is detected by its probe replies.
-        for device in poll_state.probes.peer_reply_devices() {
+        for device in evidence.probes.peer_reply_devices() {
             if !adverts_on.contains(device) {
                 adverts_on.push(device.clone());
             }
         }
         for place in links_up.iter().chain(&adverts_on) {
-            poll_state.last_seen.insert(place.clone(), now);
+            evidence.last_seen.insert(place.clone(), now);
         }
-        // Record when the last Raft message arrived, not the time of this poll.
+        // Record when the last Raft message arrived, not the time of this sample.
         if let Some(ago) = raft_message_age {
             let now = now.as_nanos();
             let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
             let at = Instant::from_nanos(now.saturating_sub(ago));
-            poll_state.last_seen.insert(Name::from(RAFT_CONNECTION), at);
+            evidence.last_seen.insert(Name::from(RAFT_CONNECTION), at);
         }
-        poll_state
+        evidence
             .last_seen
             .retain(|_, at| now - *at < PEER_EVIDENCE_TTL);
+        let with_reply = |it: &IpAddr| (*it, evidence.probes.has_tie_breaker_replied(*it));
         QuorumFacts {
             quorum,
             links_up,
             adverts_on,
-            tie_breakers: self
-                .tie_breakers
-                .iter()
-                .map(|address| {
-                    (
-                        *address,
-                        poll_state.probes.has_tie_breaker_replied(*address),
-                    )
-                })
-                .collect(),
+            tie_breakers: self.tie_breakers.iter().map(with_reply).collect(),
         }
     }
 
@@ -203,7 +218,7 @@ impl QuorumMonitor {
 
     /// The targets of one round of probes: the tie-breakers, and the peer on each shared interface.
     fn probe_targets(&self, peer: &Peer) -> Vec<(ProbeTarget, ProbeDestination)> {
-        let running = self.running.cloned();
+        let running = self.running.get();
         let Ok((router, node)) = plan::locate(&running.valid, &self.site.router, &self.site.node)
         else {
             return Vec::new();
@@ -232,19 +247,6 @@ impl QuorumMonitor {
         }
     }
 
-    fn publish_status(
-        &self,
-        policy: QuorumLossPolicy,
-        machine: &ForceQuorumMachine,
-        poll_state: &PollState,
-    ) {
-        self.view.send(Some(QuorumStatus {
-            policy,
-            verdict: machine.verdict().clone(),
-            peer_seen_on: poll_state.last_seen.keys().cloned().collect(),
-        }));
-    }
-
     async fn force_quorum(&self, silent_for: Duration) {
         tracing::warn!(
             ?silent_for,
@@ -257,7 +259,7 @@ impl QuorumMonitor {
             .await
         {
             Ok(cluster_generation) => tracing::warn!(%cluster_generation, "quorum forced"),
-            // The next poll evaluates the policy again, and retries.
+            // The next sample evaluates the policy again, and retries.
             Err(error) => tracing::warn!(%error, "cannot force quorum"),
         }
     }
@@ -266,9 +268,9 @@ impl QuorumMonitor {
 fn report(verdict: &QuorumDecision) {
     match verdict {
         QuorumDecision::HasQuorum => tracing::info!("the control group has a quorum"),
-        QuorumDecision::Waiting(doubts) => {
-            let doubts: Vec<_> = doubts.iter().map(ToString::to_string).collect();
-            tracing::warn!(doubts = doubts.join("; "), "no quorum");
+        QuorumDecision::Waiting(reasons) => {
+            let reasons: Vec<_> = reasons.iter().map(ToString::to_string).collect();
+            tracing::warn!(doubts = reasons.join("; "), "no quorum");
         }
         QuorumDecision::Frozen => tracing::error!(
             "the configuration is frozen: there is no quorum. 'tandem show cluster' shows the missing members and \
@@ -282,7 +284,7 @@ impl QuorumStatus {
     /// The reasons why this node has not forced a quorum yet.
     pub(crate) fn wait_reasons(&self) -> Vec<String> {
         match &self.verdict {
-            QuorumDecision::Waiting(doubts) => doubts.iter().map(ToString::to_string).collect(),
+            QuorumDecision::Waiting(reasons) => reasons.iter().map(ToString::to_string).collect(),
             QuorumDecision::HasQuorum | QuorumDecision::Frozen | QuorumDecision::Forcing => {
                 Vec::new()
             }
@@ -293,9 +295,9 @@ impl QuorumStatus {
     pub(crate) fn is_stalled(&self) -> bool {
         match &self.verdict {
             QuorumDecision::Frozen => true,
-            QuorumDecision::Waiting(doubts) => !doubts
+            QuorumDecision::Waiting(reasons) => !reasons
                 .iter()
-                .any(|doubt| matches!(doubt, WaitReason::Election { .. })),
+                .any(|reason| matches!(reason, WaitReason::Election { .. })),
             QuorumDecision::HasQuorum | QuorumDecision::Forcing => false,
         }
     }

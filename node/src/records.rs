@@ -8,17 +8,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Entry, EntryPayload, Journal, JournalView};
+use alarms::{Condition, Entry, EntryPayload, Journal, JournalView, VersionVector};
 use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
-use types::Instant;
+use types::{Instant, Rate, TokenBucket};
 
 use traffic::TrafficSummary;
 use writer::{Archive, Job};
+
+use crate::peer::rpc::MAX_JOURNAL_BATCH;
 
 /// Capacity of the journal task's input queue. Audit entries never wait for space: excess ones are dropped, and their
 /// number is recorded.
@@ -27,11 +29,8 @@ const JOURNAL_QUEUE_CAPACITY: usize = 1_024;
 /// Capacity of the archive thread's job queue. Senders wait while it is full.
 const ARCHIVE_QUEUE_CAPACITY: usize = 16;
 
-/// Burst size of the rate limit on refusals, logins, recoveries, link flaps and role changes. After a burst, one event
-/// is recorded per `RATE_LIMIT_INTERVAL`, so filling the journal takes days.
-const RATE_LIMIT_BURST: u32 = 1_000;
-
-const RATE_LIMIT_INTERVAL: Duration = Duration::from_secs(30);
+/// The limit on refusals, logins, recoveries, link flaps and role changes. At this rate, filling the journal takes days.
+const EVENT_RATE: Rate = Rate::new(Duration::from_secs(30), 1_000);
 
 /// Prefixes of the audit entries for logins and WebSocket session recoveries.
 pub(crate) const AUDIT_LOGIN: &str = "Login";
@@ -67,10 +66,11 @@ pub(crate) struct Records {
     pub(crate) store_stats: watch::Receiver<StoreStats>,
     pub(crate) traffic: watch::Receiver<TrafficSummary>,
     pub(crate) journal_inputs: MailboxSender<JournalInput>,
+    /// The version vector in the peer's last request.
+    pub(crate) peer_vector: watch::Sender<VersionVector>,
     jobs: MailboxSender<Job>,
-    /// The rate limiter of each class: the time until which its budget is spent, and the number of events skipped since
-    /// the last recorded one.
-    rate_limits: Arc<Mutex<BTreeMap<RateClass, (Instant, u64)>>>,
+    /// The rate limiter of each class, and the number of events skipped since the last recorded one.
+    rate_limits: Arc<Mutex<BTreeMap<RateClass, (TokenBucket, u64)>>>,
 }
 
 /// The journal, and the alarms and events derived from it.
@@ -137,6 +137,7 @@ impl Records {
                 store_stats,
                 traffic,
                 journal_inputs,
+                peer_vector: watch::Sender::default(),
                 jobs,
                 rate_limits: Arc::default(),
             },
@@ -150,7 +151,15 @@ impl Records {
         )
     }
 
-    /// Queues `enqueue` for the journal without waiting. If the queue is full, it is dropped and counted.
+    /// Returns the next entries that the peer lacks, and wakes the replication if the peer has new ones.
+    pub(crate) fn answer_peer(&self, known: VersionVector) -> Vec<Entry> {
+        let journal = Arc::clone(&self.snapshot.get().journal);
+        let entries = journal.entries_missing_from(&known, MAX_JOURNAL_BATCH);
+        self.peer_vector.send_if_changed(known);
+        entries
+    }
+
+    /// Queues `note` for the journal without waiting. If the queue is full, it is dropped and counted.
     pub(crate) fn enqueue(&self, note: impl Into<EntryPayload>) {
         let _counted = self
             .journal_inputs
@@ -161,12 +170,11 @@ impl Records {
     /// before it.
     pub(crate) fn check_rate_limit(&self, kind: RateClass, now: Instant) -> Option<u64> {
         let mut rate_limits = self.rate_limits.lock();
-        let (paid, skipped) = rate_limits.entry(kind).or_default();
-        if *paid > now + RATE_LIMIT_INTERVAL * RATE_LIMIT_BURST {
+        let (tokens, skipped) = rate_limits.entry(kind).or_default();
+        if !tokens.take(EVENT_RATE, now) {
             *skipped += 1;
             return None;
         }
-        *paid = now.max(*paid) + RATE_LIMIT_INTERVAL;
         Some(std::mem::take(skipped))
     }
 

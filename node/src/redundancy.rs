@@ -1,4 +1,4 @@
-//! Tasks that move the active role and react to its changes.
+//! Actors that move the active role and react to its changes.
 
 pub(crate) mod drill;
 pub(crate) mod link_checks;

@@ -50,7 +50,7 @@ pub(crate) fn review(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
                 router: located,
                 node,
             };
-            let Review { access, problems } = reviewer.run(old.as_ref());
+            let Review { access, problems } = reviewer.run(old.as_deref());
             for line in access {
                 add_new(
                     &mut review.access,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ha::placement::FABRIC_TIMEOUT;
 use raft_state::ControlState;
+use runtime::watch;
 use types::{Epoch, GroupGates, GroupId, Instant, Name, PeerState, SwitchoverReason};
 use vrrp::GroupStatus;
 
@@ -26,6 +27,7 @@ const IN_FLIGHT_GRACE: Duration = Duration::from_millis(100);
 pub(crate) struct Roles {
     groups: Arc<[Role]>,
     gates: GroupGates,
+    changes: watch::Sender<()>,
 }
 
 impl Roles {
@@ -34,7 +36,19 @@ impl Roles {
         Self {
             groups: groups.into(),
             gates,
+            changes: watch::Sender::default(),
         }
+    }
+
+    /// Subscribes to changes of any group's role, epoch fence, peer, links, penalties or tracked neighbours. Counters
+    /// and periodic heartbeats cause no notification.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Wakes the subscribers of [`Roles::changes`].
+    pub(crate) fn notify_change(&self) {
+        self.changes.send(());
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Role> + Clone {
@@ -131,12 +145,19 @@ impl Roles {
 
     /// Whether this node has several groups and the fabric, which last worked at `worked_at`, has timed out.
     pub(crate) fn is_fabric_down(&self, worked_at: Instant, now: Instant) -> bool {
+        self.fabric_deadline(worked_at).is_some_and(|at| now >= at)
+    }
+
+    /// When the fabric times out unless it works again; `None` unless this node has several groups.
+    pub(crate) fn fabric_deadline(&self, worked_at: Instant) -> Option<Instant> {
         let timeout = if self.is_peer_reachable() {
             FABRIC_TIMEOUT_WITH_HEARTBEATS
         } else {
             FABRIC_TIMEOUT
         };
-        self.gates.has_multiple_groups() && now.saturating_since(worked_at) > timeout
+        self.gates
+            .has_multiple_groups()
+            .then(|| worked_at + timeout)
     }
 
     /// Whether `role` is cut off from the first group, because the peer has that group and the fabric is down. A dead

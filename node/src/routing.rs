@@ -1,4 +1,4 @@
-//! The routing task: runs FRR while it is placed on this node, and otherwise holds a copy of the peer's
+//! The routing actor: runs FRR while it is placed on this node, and otherwise holds a copy of the peer's
 //! routes.
 //!
 //! ```text
@@ -7,10 +7,10 @@
 //!  elsewhere:  state group ──learnt─────► overlay ──► data plane
 //! ```
 //!
-//! At a takeover the data plane already has the routes and keeps using them. The task has its own thread,
+//! At a takeover the data plane already has the routes and keeps using them. The actor has its own thread,
 //! because a full table occupies it for seconds.
 
-pub(crate) mod convergence;
+mod convergence;
 mod local;
 pub(crate) mod next_hops;
 mod peer_failures;
@@ -24,53 +24,49 @@ mod view;
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::routing::{DependentRoute, Event};
 use config::valid::Placement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
-use raft::StateGroup;
-use runtime::{Clock, Mailbox, MailboxSender, Shutdown, watch};
+use raft::{Cluster, StateGroup};
+use runtime::actor::{self, Actor};
+use runtime::mailbox::mailbox;
+use runtime::{Clock, Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 use types::{GroupId, Instant};
 use vrrp::NeighborReachability;
 
 use crate::configuration::running::RunningConfig;
 use crate::plan;
 use crate::plan::routes::RoutingIntent;
+use crate::process::inputs::Inputs;
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
-use local::LocalStack;
+use local::{LocalStack, StackInputs};
 use updates::RouteUpdateStats;
 
 pub(crate) use view::{RoutingSnapshot, StackView, SweepRecord};
 
-/// How often the role, the tracked gateways and the replicated routes are polled. `IDLE_POLL_INTERVAL` applies if none
-/// of them is relevant.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of recent stale-route sweeps kept for display.
 const SWEEP_HISTORY_LEN: usize = 20;
 
-/// The handles and paths that the routing task uses.
+/// The handles and paths that the routing actor uses.
 pub(crate) struct RoutingContext {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) state: StateGroup,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
-    /// The location of the FRR daemons' executables.
-    pub(crate) programs: frr::Installation,
+    /// The directory of the FRR daemons' executables.
+    pub(crate) frr_directory: PathBuf,
     /// The default directory for the FRR daemons' sockets.
     pub(crate) home: PathBuf,
-    /// The learned routes to replicate through the state group; `None` while this node must not write them.
-    pub(crate) replicated_routes: watch::Sender<Option<Fib>>,
     pub(crate) view: watch::Sender<RoutingSnapshot>,
-    pub(crate) convergence_records: MailboxSender<raft_state::Convergence>,
 }
 
-/// A command to the routing task.
+/// A command to the routing actor.
 pub(crate) enum RoutingCommand {
     /// Restart the FRR daemons.
     Restart,
@@ -79,9 +75,31 @@ pub(crate) enum RoutingCommand {
     Leave(oneshot::Sender<()>),
 }
 
-/// The state of the routing task.
-pub(crate) struct RoutingTask {
+pub(crate) enum Message {
+    Configured,
+    Command(RoutingCommand),
+    /// A role, a link, a tracked neighbour or the peer's status has changed.
+    Reachability,
+    /// An event of the local stack; `None` if only FRR's status or the replicated routes have changed.
+    Routes(Option<Event>),
+}
+
+pub(crate) struct RoutingActor {
     ctx: RoutingContext,
+    programs: frr::Installation,
+    running: watch::Receiver<RunningConfig>,
+    commands: Mailbox<RoutingCommand>,
+    role_changes: watch::Receiver<()>,
+    link_changes: Inputs,
+    status_changes: watch::Receiver<()>,
+    route_changes: watch::Receiver<()>,
+    /// The learned routes to replicate through the state group; `None` while this node must not write them.
+    replicated_routes: watch::Sender<Option<Fib>>,
+    convergence_records: MailboxSender<raft_state::Convergence>,
+    /// The tasks that commit these two, so that the actor never waits for a quorum.
+    proposers: JoinSet<()>,
+    /// Set by [`RoutingCommand::Leave`]. The actor then waits for the shutdown.
+    has_left: bool,
     intent: Arc<RoutingIntent>,
     dependent: Vec<DependentRoute>,
     next_hops: next_hops::Monitor,
@@ -94,13 +112,101 @@ pub(crate) struct RoutingTask {
     sweeps: VecDeque<SweepRecord>,
     /// Old FIB versions that session processors may still be reading.
     retired: Vec<Arc<Routing>>,
-    next_poll_at: Instant,
+    polled_at: Instant,
+    poll_at: Option<Instant>,
     updates: RouteUpdateStats,
 }
 
-impl RoutingTask {
-    pub(crate) fn new(ctx: RoutingContext) -> Self {
+impl Actor for RoutingActor {
+    type Message = Message;
+
+    async fn receive(&mut self) -> Option<Message> {
+        if self.has_left {
+            return std::future::pending().await;
+        }
+        let replica = self.local_stack.as_ref().map(|here| &here.replica);
+        let follows_status = self.next_hops.is_standby()
+            || self.is_shared() && replica.is_some_and(|it| !it.has_inherited);
+        // Cancel safe: no branch consumes input until it completes. Biased, so that a full table delays no other input.
+        tokio::select! {
+            biased;
+            Ok(()) = self.running.changed() => Some(Message::Configured),
+            Some(command) = self.commands.next() => Some(Message::Command(command)),
+            Ok(()) = self.role_changes.changed() => Some(Message::Reachability),
+            _ = self.link_changes.changed(), if !self.next_hops.is_idle() => Some(Message::Reachability),
+            Ok(()) = self.status_changes.changed(), if follows_status => Some(Message::Reachability),
+            Ok(()) = self.route_changes.changed() => Some(Message::Routes(None)),
+            event = next_stack_event(self.local_stack.as_mut()) => Some(Message::Routes(event)),
+            _ended = self.proposers.join_next() => None,
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.poll_at.filter(|_| !self.has_left)
+    }
+
+    async fn handle(&mut self, event: actor::Event<Message>, now: Instant) {
+        match event {
+            actor::Event::Started | actor::Event::Message(Message::Configured) => {
+                self.configure();
+                return self.poll().await;
+            }
+            actor::Event::Deadline => return self.poll().await,
+            actor::Event::Message(Message::Command(RoutingCommand::Leave(done))) => {
+                self.notify_neighbors_of_shutdown().await;
+                let _may_have_timed_out = done.send(());
+                self.has_left = true;
+                return;
+            }
+            actor::Event::Message(Message::Command(RoutingCommand::Restart)) => {
+                if let Some(here) = &mut self.local_stack {
+                    here.stop(now);
+                }
+            }
+            actor::Event::Message(Message::Reachability) => self.next_hops.poll_by(now),
+            actor::Event::Message(Message::Routes(Some(event))) => self.update_rib(event),
+            actor::Event::Message(Message::Routes(None)) => {}
+        }
+        // A burst of messages shares one poll.
+        self.poll_at = Some(self.polled_at + self.updates.publish_delay());
+        if self.poll_at <= Some(self.ctx.clock.now()) {
+            self.poll().await;
+        }
+    }
+}
+
+impl RoutingActor {
+    /// `links` wakes when a Linux device changes.
+    pub(crate) fn new(
+        ctx: RoutingContext,
+        cluster: &Cluster,
+        running: watch::Receiver<RunningConfig>,
+        links: watch::Receiver<()>,
+        commands: Mailbox<RoutingCommand>,
+    ) -> Self {
+        let (replicated_routes, wanted) = watch::channel(None);
+        let (convergence_records, records) = mailbox(convergence::RECORD_QUEUE_CAPACITY);
+        let mut proposers = JoinSet::new();
+        proposers.spawn(cluster.state.clone().replicate_routes(wanted));
+        proposers.spawn(convergence::record(
+            records,
+            cluster.control.clone(),
+            ctx.clock,
+        ));
         Self {
+            programs: frr::Installation::new(ctx.frr_directory.clone()),
+            running,
+            commands,
+            role_changes: ctx.roles.changes(),
+            link_changes: Inputs::default()
+                .with(links)
+                .with(ctx.data_plane.topology_changes()),
+            status_changes: ctx.state.status_changes(),
+            route_changes: ctx.state.route_changes(),
+            replicated_routes,
+            convergence_records,
+            proposers,
+            has_left: false,
             ctx,
             intent: Arc::default(),
             dependent: Vec::new(),
@@ -110,60 +216,14 @@ impl RoutingTask {
             taken_over: BTreeSet::new(),
             sweeps: VecDeque::new(),
             retired: Vec::new(),
-            next_poll_at: Instant::START,
+            polled_at: Instant::START,
+            poll_at: None,
             updates: RouteUpdateStats::default(),
         }
     }
 
-    /// Handles configuration changes, commands and FRR events until the node stops.
-    pub(crate) async fn run(
-        mut self,
-        mut running: watch::Receiver<RunningConfig>,
-        mut commands: Mailbox<RoutingCommand>,
-        mut shutdown: Shutdown,
-    ) {
-        running.mark_changed();
-        let (clock, mut polled_at) = (self.ctx.clock, Instant::START);
-        loop {
-            // Cancel safe: no branch consumes input until it completes.
-            tokio::select! {
-                biased;
-                () = shutdown.requested() => return,
-                Ok(()) = running.changed() => {
-                    let running = running.get_and_update();
-                    self.configure(&running);
-                    self.next_poll_at = clock.now();
-                }
-                Some(order) = commands.next() => match order {
-                    RoutingCommand::Restart => self.local_stack.iter_mut().for_each(|here| here.stop(clock.now())),
-                    RoutingCommand::Leave(done) => {
-                        self.notify_neighbors_of_shutdown().await;
-                        let _waits_or_not = done.send(());
-                        return shutdown.requested().await;
-                    }
-                },
-                () = clock.wait_until(Some(self.next_poll_at)) => {}
-                event = next_stack_event(self.local_stack.as_mut()) => {
-                    self.handle(event);
-                    self.next_poll_at = polled_at + self.updates.publish_delay();
-                }
-            }
-            if clock.now() >= self.next_poll_at {
-                self.poll().await;
-                polled_at = clock.now();
-                let is_idle = self.intent.protocols.is_none() && self.dependent.is_empty();
-                self.next_poll_at = polled_at
-                    + match (is_idle, self.next_hops.is_idle()) {
-                        (true, true) => IDLE_POLL_INTERVAL,
-                        (true, false) => next_hops::POLL,
-                        (false, _) => POLL_INTERVAL,
-                    };
-            }
-        }
-    }
-
-    fn configure(&mut self, running: &RunningConfig) {
-        let site = &self.ctx.site;
+    fn configure(&mut self) {
+        let (site, running) = (&self.ctx.site, self.running.get_and_update());
         if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
             self.intent = Arc::new(RoutingIntent::of(router, node));
             self.next_hops
@@ -190,7 +250,7 @@ impl RoutingTask {
         self.intent.protocols.is_some() && (self.has_role() || !self.is_shared())
     }
 
-    fn handle(&mut self, event: Event) {
+    fn update_rib(&mut self, event: Event) {
         // Ignore events from a stack that should no longer run here: it is cut off from its neighbours.
         let (is_placed, is_shared) = (self.should_run_here(), self.is_shared());
         let Some(here) = self.local_stack.as_mut().filter(|_| is_placed) else {
@@ -206,7 +266,7 @@ impl RoutingTask {
                 .first()
                 .filter(|_| is_shared && ends_takeover);
             if let Some(record) = role.and_then(|role| convergence::from_sweep(&swept, role)) {
-                let _logged_anyway = self.ctx.convergence_records.offer(record);
+                let _logged_anyway = self.convergence_records.offer(record);
             }
             self.updates.swept(&swept.sweep);
             self.sweeps.push_back(swept);
@@ -224,14 +284,12 @@ impl RoutingTask {
     }
 
     async fn notify_neighbors_of_shutdown(&mut self) {
-        let daemons = self
-            .local_stack
-            .iter()
-            .flat_map(|here| here.status().daemons.into_keys());
-        let daemons: Vec<_> = daemons.collect();
+        let status = self.local_stack.as_ref().map(LocalStack::status);
+        let daemons: Vec<_> = status.unwrap_or_default().daemons.into_keys().collect();
         frr::shut_down_protocols(self.home(), &daemons, self.ctx.clock).await;
     }
 
+    /// Applies all inputs, and sets the next deadline.
     async fn poll(&mut self) {
         if !self.should_run_here() && !self.has_failover_target() {
             self.notify_neighbors_of_shutdown().await;
@@ -240,10 +298,39 @@ impl RoutingTask {
         self.next_hops.poll(&self.ctx);
         self.apply_placement();
         self.publish();
-        let stands_by = !self.has_role();
-        if let Some(here) = &mut self.local_stack {
-            here.reconcile(&self.ctx, (&self.intent, &self.dependent), stands_by)
-                .await;
+        self.reconcile_stack().await;
+        // Nothing signals that a session processor has released an old FIB version.
+        let tick =
+            (!self.retired.is_empty()).then(|| self.ctx.clock.next_tick(next_hops::IDLE_POLL));
+        let sweep = self
+            .local_stack
+            .as_ref()
+            .and_then(|it| it.rib.next_deadline());
+        self.poll_at = [self.next_hops.poll_at, sweep, tick]
+            .into_iter()
+            .flatten()
+            .min();
+        self.polled_at = self.ctx.clock.now();
+    }
+
+    async fn reconcile_stack(&mut self) {
+        let (is_standby, now) = (!self.has_role(), self.ctx.clock.now());
+        let Some(here) = &mut self.local_stack else {
+            return;
+        };
+        let inputs = StackInputs {
+            intent: Arc::clone(&self.intent),
+            dependent: self.dependent.clone(),
+            is_standby,
+        };
+        let (version, down) = (
+            self.programs.version(now).ok(),
+            self.next_hops.links_down_for_frr(now),
+        );
+        let before = (here.speaker(), here.failure.clone());
+        here.reconcile(&self.ctx, inputs, version, down).await;
+        if before != (here.speaker(), here.failure.clone()) {
+            self.publish();
         }
     }
 
@@ -284,7 +371,7 @@ impl RoutingTask {
         let is_new = self.local_stack.is_none();
         let here = self.local_stack.get_or_insert_default();
         let configured = here.configure(protocols);
-        self.handle(configured.unwrap_or(Event::Tick));
+        self.update_rib(configured.unwrap_or(Event::Tick));
         if is_new {
             let copy = std::mem::take(&mut self.peer_routes);
             tracing::info!(held = copy.len(), "starting the routing stack on this node");
@@ -309,7 +396,7 @@ impl RoutingTask {
                 }
             }
         }
-        self.handle(Event::Inherited(usable));
+        self.update_rib(Event::Inherited(usable));
     }
 
     fn publish(&mut self) {
@@ -328,11 +415,11 @@ impl RoutingTask {
             }
             Some(_) | None => None,
         };
-        self.ctx.replicated_routes.send_if_modified(|before| {
-            let is_news = before.as_ref().map(Fib::checksum) != shared.as_ref().map(Fib::checksum);
-            *before = shared;
-            is_news
-        });
+        // Comparing the tables themselves would read every route.
+        let checksum = |routes: &Option<Fib>| routes.as_ref().map(Fib::checksum);
+        if checksum(&shared) != checksum(&self.replicated_routes.get()) {
+            self.replicated_routes.send(shared);
+        }
         let mut view = RoutingSnapshot::of(self, learnt);
         view.unreachable = self.next_hops.unreachable(&view.routing, &self.dependent);
         let before = self.ctx.view.get().routing.clone();
@@ -346,17 +433,23 @@ impl RoutingTask {
             self.retired
                 .push(self.ctx.data_plane.routes().publish(view.routing.clone()));
         }
+        if is_new {
+            // The FIB provides the next hop of a service-route that has only a target.
+            self.next_hops.poll_by(began + next_hops::POLL);
+        }
         self.updates
             .finish_poll(began, is_new.then(|| self.ctx.clock.now()));
         view.updates = self.updates;
         self.retired
             .retain(|version| Arc::strong_count(version) > 1);
-        self.ctx.view.send(view);
+        if view.may_differ_from(&self.ctx.view.get()) {
+            self.ctx.view.send(view);
+        }
     }
 }
 
 /// Waits for the next event of the local stack, or forever if there is none. Cancel safe.
-async fn next_stack_event(here: Option<&mut LocalStack>) -> Event {
+async fn next_stack_event(here: Option<&mut LocalStack>) -> Option<Event> {
     match here {
         Some(here) => here.next().await,
         None => std::future::pending().await,

@@ -3,42 +3,56 @@
 use std::time::Duration;
 
 use forwarding::stats::rule_log::RuleLog;
-use runtime::{Shutdown, watch};
-use types::{DropReason, Name};
+use runtime::actor::{Actor, Event};
+use runtime::{Clock, watch};
+use types::{DropReason, Instant, Name};
 
 use crate::configuration::running::RunningConfig;
 use crate::process::format;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Empties the session processors' logs while a rule has `log true`. Otherwise it waits for a commit.
-pub(crate) async fn run(
-    data_plane: forwarding::Handle,
-    mut running: watch::Receiver<RunningConfig>,
-    mut shutdown: Shutdown,
-) {
-    while !shutdown.is_requested() {
-        let is_logging = has_logging_rule(&running.get_and_update());
-        // Cancel safe: all branches only wait.
-        tokio::select! {
-            () = tokio::time::sleep(INTERVAL), if is_logging => {}
-            Ok(()) = running.changed(), if !is_logging => {}
-            () = shutdown.requested() => {}
-        }
-        if is_logging {
-            write(&data_plane, &data_plane.flows().take_rule_log());
-        }
-    }
+/// Empties the session processors' logs while a rule has `log true`.
+pub(crate) struct RuleLogWriter {
+    pub(crate) clock: Clock,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    pub(crate) write_at: Option<Instant>,
 }
 
-fn has_logging_rule(running: &RunningConfig) -> bool {
-    running
-        .valid
-        .authority()
-        .firewall
-        .rules
-        .iter()
-        .any(|it| it.log)
+impl Actor for RuleLogWriter {
+    /// The configuration has changed.
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        self.running.changed().await.ok()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.write_at
+    }
+
+    async fn handle(&mut self, event: Event<()>, _: Instant) {
+        if event == Event::Deadline {
+            write(&self.data_plane, &self.data_plane.flows().take_rule_log());
+            self.write_at = None;
+        }
+        let running = self.running.get();
+        if running
+            .valid
+            .authority()
+            .firewall
+            .rules
+            .iter()
+            .any(|it| it.log)
+        {
+            self.write_at.get_or_insert(self.clock.next_tick(INTERVAL));
+        }
+    }
+
+    async fn stop(self) {
+        write(&self.data_plane, &self.data_plane.flows().take_rule_log());
+    }
 }
 
 fn write(data_plane: &forwarding::Handle, log: &RuleLog) {

@@ -11,16 +11,19 @@ use std::time::Duration;
 
 use forwarding::stats::flow_records::{FlowRecord, RecordSelection};
 use proto::ops::RecordCollector;
-use runtime::{Shutdown, Subsystem};
+use runtime::Subsystem;
+use runtime::actor::{Actor, Event};
+use types::Instant;
 
 use crate::plan;
 use crate::status::NodeView;
 use collector::Collector;
 use text::Origin;
 
+/// Records are batched for this long while they keep arriving.
 const EXPORT_INTERVAL: Duration = Duration::from_millis(10);
-/// Between two looks at the configuration while it has no collector.
-const IDLE_INTERVAL: Duration = Duration::from_millis(100);
+/// How often idle connections are checked for errors.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// OTLP is slow to encode. The rest of a larger batch is lost to it, so that the other formats keep up.
 const MAX_OTLP_BATCH: usize = 8_192;
 
@@ -36,9 +39,16 @@ pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Resu
         has_otlp: false,
         otlp_total: 0,
         otlp_skipped: 0,
+        spare: Vec::new(),
+        is_batching: false,
+        deadline: None,
     };
     export.configure();
-    subsystem.spawn_thread("SessionRecords", move |shutdown| export.run(&shutdown))
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()?;
+    let run = (subsystem.actors()).run("session records", view.clock, export, subsystem.shutdown());
+    subsystem.spawn_thread("SessionRecords", move |_| runtime.block_on(run))
 }
 
 struct Export {
@@ -49,37 +59,74 @@ struct Export {
     otlp_total: u64,
     /// Records that were not passed to the OTLP exporter.
     otlp_skipped: u64,
+    /// The empty queue that a session processor gets in exchange for its own.
+    spare: Vec<FlowRecord>,
+    /// Whether the last export found records, so that further ones wait for the next.
+    is_batching: bool,
+    /// `None` without a collector.
+    deadline: Option<Instant>,
+}
+
+enum Message {
+    Configured,
+    Records,
+}
+
+impl Actor for Export {
+    type Message = Message;
+
+    async fn receive(&mut self) -> Option<Message> {
+        let is_waiting = self.is_enabled() && !self.is_batching;
+        // Cancel safe: both branches only wait.
+        tokio::select! {
+            changed = self.view.running.changed() => changed.ok().map(|()| Message::Configured),
+            () = self.view.data_plane.flows().wait_for_records(), if is_waiting => Some(Message::Records),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    async fn handle(&mut self, event: Event<Message>, _: Instant) {
+        if matches!(event, Event::Message(Message::Configured)) {
+            self.configure();
+        }
+        self.export();
+        let soon = self.view.clock.now() + EXPORT_INTERVAL;
+        let backlogs = self.collectors.iter().filter_map(Collector::resume_at);
+        self.deadline = backlogs
+            .map(|at| at.max(soon))
+            .chain(self.is_batching.then_some(soon))
+            .chain(
+                self.is_enabled()
+                    .then(|| self.view.clock.next_tick(IDLE_INTERVAL)),
+            )
+            .min();
+    }
+
+    async fn stop(mut self) {
+        self.export();
+    }
 }
 
 impl Export {
-    fn run(mut self, shutdown: &Shutdown) {
-        let (data_plane, mut spare) = (self.view.data_plane.clone(), Vec::new());
-        loop {
-            let is_last = shutdown.is_requested();
-            if self.view.running.has_changed().unwrap_or(false) {
-                self.configure();
-            }
-            data_plane
-                .flows()
-                .drain_records(&mut spare, |records| self.enqueue(records));
-            for collector in &mut self.collectors {
-                collector.send(&self.origin, self.view.clock);
-            }
-            let status = self
-                .collectors
-                .iter()
-                .map(Collector::status)
-                .chain(self.otlp_status());
-            self.view.record_collectors.send(status.collect());
-            if is_last {
-                return;
-            }
-            std::thread::sleep(if self.is_enabled() {
-                EXPORT_INTERVAL
-            } else {
-                IDLE_INTERVAL
-            });
+    fn export(&mut self) {
+        let (data_plane, mut spare) = (
+            self.view.data_plane.clone(),
+            std::mem::take(&mut self.spare),
+        );
+        self.is_batching = false;
+        data_plane
+            .flows()
+            .drain_records(&mut spare, |records| self.enqueue(records));
+        self.spare = spare;
+        for collector in &mut self.collectors {
+            collector.send(&self.origin, self.view.clock);
         }
+        let collectors = self.collectors.iter().map(Collector::status);
+        let status = collectors.chain(self.otlp_status()).collect();
+        self.view.record_collectors.send_if_changed(status);
     }
 
     const fn is_enabled(&self) -> bool {
@@ -120,6 +167,7 @@ impl Export {
     }
 
     fn enqueue(&mut self, records: &[FlowRecord]) {
+        self.is_batching = true;
         for collector in &mut self.collectors {
             collector.enqueue(records, &self.origin, self.view.clock);
         }

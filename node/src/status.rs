@@ -34,7 +34,9 @@ use std::sync::Arc;
 
 use ::ha::Timeline;
 use config::Valid;
+use ops::ApiError;
 use ops::web::Settings;
+use proto::call::Call;
 use raft::Cluster;
 use runtime::{Clock, watch};
 use types::Giid;
@@ -53,6 +55,11 @@ use crate::redundancy::placement;
 use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
 
+/// An API call that only reads the [`NodeView`]. See [`ops::Handler`] for the contract.
+pub(crate) trait Query: Call {
+    fn answer(self, ctx: &NodeView) -> impl Future<Output = Result<Self::Reply, ApiError>> + Send;
+}
+
 /// The state of a running node, for status queries, monitoring and telemetry.
 ///
 /// It holds no command channel of the node's tasks. Its handles to other crates are shared; this module only reads them.
@@ -60,6 +67,7 @@ use crate::roles::Roles;
 pub(crate) struct NodeView {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
+    pub(crate) actors: runtime::Actors,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
@@ -81,6 +89,7 @@ pub(crate) struct NodeView {
     pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::Dhcp,
     pub(crate) multicast: crate::multicast::Multicast,
+    pub(crate) replicator: crate::peer::replicator::Replicator,
     pub(crate) web: ops::web::Web,
     pub(crate) local_services: watch::Receiver<crate::local_services::Status>,
     pub(crate) records: RecordsReader,

@@ -16,10 +16,12 @@ pub(crate) mod subscriber;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use recovery::Cursor;
+use runtime::actor::{Actor, Event};
 use runtime::{Subsystem, watch};
 use telemetry::{MetricValue, Resource};
-use types::Instant;
+use types::{Instant, Revision};
 
 use crate::process::format::count_to_f64;
 use crate::records::events_after;
@@ -57,49 +59,22 @@ impl Telemetry {
 
 /// Exports whenever the configuration or the environment names a collector.
 pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
-    let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
-    subsystem.spawn("export", async move {
-        let mut task = ExportTask {
-            ctx: &ctx,
-            logs: logs::ExportState::default(),
-            alarms: collect::AlarmCounter::new(&ctx),
-            failovers: failover::ExportState::default(),
-            counted: failover_counts::Counted::new(&ctx),
-        };
-        collect::init_rare_series(&ctx);
-        // Cancel safe: a cancelled export returns its data to the queue.
-        tokio::select! {
-            () = ctx.view.exporter.run(ctx.view.clock) => {}
-            () = follow_configuration(&ctx) => {}
-            () = collect::poll_host_metrics(&ctx) => {}
-            () = task.run() => {}
-            () = shutdown.requested() => {}
-        }
-        task.export_pending(true);
-        let _or_lost =
-            tokio::time::timeout(FLUSH_TIMEOUT, ctx.view.exporter.flush(ctx.view.clock)).await;
-        shutdown.requested().await;
-    });
-}
-
-/// Configures the exporter, and traces each applied revision.
-async fn follow_configuration(ctx: &Telemetry) {
-    let (mut running, mut last) = (ctx.view.running.clone(), None);
-    loop {
-        let record = running.get_and_update().record.clone();
-        ctx.view
-            .exporter
-            .configure(settings::collectors(&ctx.view), otel_resource(&ctx.view));
-        if last
-            .replace(record.revision)
-            .is_some_and(|last| last != record.revision)
-        {
-            trace_apply(&ctx.view, &record);
-        }
-        if running.changed().await.is_err() {
-            return;
-        }
-    }
+    let (exporter, clock) = (ctx.view.exporter.clone(), ctx.view.clock);
+    collect::init_rare_series(ctx);
+    let export = Export {
+        ctx: ctx.clone(),
+        sending: Box::pin(async move { exporter.run(clock).await }),
+        revision: None,
+        logs: logs::ExportState::default(),
+        alarms: collect::AlarmCounter::new(ctx),
+        failovers: failover::ExportState::default(),
+        counted: failover_counts::Counted::new(ctx),
+        host: collect::HostSampler::default(),
+        has_prometheus: false,
+        metrics_step: 0,
+        poll_at: None,
+    };
+    subsystem.spawn_actor("telemetry", clock, export);
 }
 
 /// A read position in the journal, with the journal view that was last read.
@@ -121,37 +96,108 @@ impl JournalReader {
     }
 }
 
-struct ExportTask<'a> {
-    ctx: &'a Telemetry,
+enum Message {
+    Configured,
+    HostMetrics(Vec<telemetry::Measure>),
+}
+
+struct Export {
+    ctx: Telemetry,
+    /// Sends the exporter's queue to the collectors.
+    sending: BoxFuture<'static, ()>,
+    revision: Option<Revision>,
     logs: logs::ExportState,
     alarms: collect::AlarmCounter,
     failovers: failover::ExportState,
     counted: failover_counts::Counted,
+    host: collect::HostSampler,
+    has_prometheus: bool,
+    /// The Unix time of the last metric export, in export intervals.
+    metrics_step: u64,
+    /// `None` without a collector and without Prometheus.
+    poll_at: Option<Instant>,
 }
 
-impl ExportTask<'_> {
-    async fn run(&mut self) {
-        let (ctx, mut sampled) = (self.ctx, 0);
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            self.export_pending(false);
-            let step = settings::metrics_interval(&ctx.view)
-                .map(|it| ctx.view.clock.unix_millis() / 1_000 / it.as_secs().max(1));
-            if step.is_some_and(|step| std::mem::replace(&mut sampled, step) != step) {
-                ctx.view.exporter.metrics(
-                    &metric_values(&ctx.view),
-                    &all_measures(ctx),
-                    unix_nanos(&ctx.view),
-                );
+impl Actor for Export {
+    type Message = Message;
+
+    async fn receive(&mut self) -> Option<Message> {
+        // Cancel safe: `sending` keeps its progress, and the other branches only wait.
+        tokio::select! {
+            () = &mut self.sending => None,
+            changed = self.ctx.view.running.changed() => changed.ok().map(|()| Message::Configured),
+            Some(measures) = self.host.next() => Some(Message::HostMetrics(measures)),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.poll_at
+    }
+
+    async fn handle(&mut self, event: Event<Message>, _: Instant) {
+        match event {
+            Event::Started | Event::Message(Message::Configured) => self.configure(),
+            Event::Message(Message::HostMetrics(measures)) => self.ctx.machine.send(measures),
+            Event::Deadline => {
+                self.poll_at = None;
+                self.export_pending(false);
+                self.export_metrics();
             }
+        }
+        let view = &self.ctx.view;
+        if self.has_prometheus || view.exporter.exports(telemetry::Signal::Metrics) {
+            self.host.start_if_due(view);
+        }
+        if self.has_prometheus || view.exporter.is_enabled() {
+            self.poll_at
+                .get_or_insert(view.clock.next_tick(POLL_INTERVAL));
+        }
+    }
+
+    async fn stop(mut self) {
+        // A cancelled export returns its data to the queue.
+        self.sending = Box::pin(std::future::pending());
+        self.export_pending(true);
+        let view = self.ctx.view;
+        let _or_lost = tokio::time::timeout(FLUSH_TIMEOUT, view.exporter.flush(view.clock)).await;
+    }
+}
+
+impl Export {
+    /// Configures the exporter, and traces each applied revision.
+    fn configure(&mut self) {
+        let view = &self.ctx.view;
+        let record = Arc::clone(&view.running.get().record);
+        view.exporter
+            .configure(settings::collectors(view), otel_resource(view));
+        self.has_prometheus = view.api_settings().is_some_and(|it| it.prometheus);
+        if self
+            .revision
+            .replace(record.revision)
+            .is_some_and(|last| last != record.revision)
+        {
+            trace_apply(view, &record);
+        }
+    }
+
+    fn export_metrics(&mut self) {
+        let view = &self.ctx.view;
+        let step = settings::metrics_interval(view)
+            .map(|it| view.clock.unix_millis() / 1_000 / it.as_secs().max(1));
+        if step.is_some_and(|step| std::mem::replace(&mut self.metrics_step, step) != step) {
+            view.exporter.metrics(
+                &metric_values(view),
+                &all_measures(&self.ctx),
+                unix_nanos(view),
+            );
         }
     }
 
     /// Exports the failovers, log records and spans that are new since the last call. `is_last` is set at shutdown.
     fn export_pending(&mut self, is_last: bool) {
-        let ctx = self.ctx;
+        let ctx = &self.ctx;
         // Update these counters even without an OTLP collector, because Prometheus reads them too.
-        self.counted.look(ctx);
+        self.counted.update(ctx);
         self.alarms.update(ctx);
         if !ctx.view.exporter.is_enabled() {
             return;

@@ -1,35 +1,9 @@
-//! Starts a node's tasks and connects their channels.
-//!
-//! ```text
-//! heartbeat thread ──vrrp::Event──► takeover ──► record_roles ──TakeRole──► control group
-//!   │      ▲                           └──► timeline ──► operators               │
-//!   │      └────── seen_epoch ────────── reconcile ◄──────────watch──────────────┘
-//! EpochGate                                  │ plan, port blocks
-//!   └──────────────────────────────────► forwarding ──Event──► publish ──► state group
-//!                                            ▲                    └─► NAT claims │
-//!                                            ├── install ◄───────────────────────┘
-//!                                            │      ▲ audit, once a second
-//!                                            └── drift ──► health
-//!
-//! placement:  effective priorities, readiness ──release──► heartbeat thread
-//! tracking:   links, routing, sessions, processes, services ──penalty──► heartbeat thread
-//! quorum:     HA links, advertisements, tie-breakers ──force quorum──► control group
-//! health:     all of these, ten times a second ──► verdict ──► operators, peer
-//! routing:    FRR ──► RIB ──► forwarding, state group ──► peer's routing and forwarding
-//! services:   NodeView ──► service report ──► tracking, health, alarms
-//! monitoring: NodeView ──► alarms, events, metrics ◄──RPC──► peer
-//! web:        REST, WebSocket, page ──► authorization; sessions ◄──RPC──► peer
-//! telemetry:  NodeView ──► queue ──► OpenTelemetry collector
-//! sync_state: completeness of the session table ──► forwarding
-//! ```
-//!
-//! Each redundancy group has its own heartbeat thread and takeover, timeline and placement tasks.
+//! Starts a node's actors and connects their channels. `ARCHITECTURE.md` has the diagram.
 
-mod address_sets;
 mod control_tasks;
 mod dhcp;
 mod local;
-mod multicast;
+mod peer;
 mod publishers;
 mod routing;
 
@@ -45,10 +19,11 @@ use types::GroupGates;
 use wire::PairKey;
 
 use crate::address_sets::AddressSets;
-use crate::api::peer_rpc::serve_peer;
+use crate::api::peer_rpc;
 use crate::api::{Api, startup};
+use crate::bootstrap::heartbeat_key::KeyReloader;
 use crate::bootstrap::removed::RemovalWatch;
-use crate::bootstrap::{heartbeat_key, sync_member_list};
+use crate::bootstrap::{MemberListWriter, heartbeat_key};
 use crate::configuration::cache::ConfigCache;
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{boot_sysctls, reconcile, running};
@@ -81,13 +56,11 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         .context("cannot start Raft on this node")?;
     forwarding::save_device_settings_in(&bootstrap.data_directory);
     let site = NodeIdentity::of(bootstrap, cluster.control.members());
-    let seeds = sync_member_list(file.to_owned(), bootstrap.local, cluster.control.clone());
-    subsystem.spawn("node.toml", seeds);
+    let seeds = MemberListWriter::new(file, bootstrap.local, &cluster.control);
+    subsystem.spawn_actor("node.toml", clock, seeds);
     tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
-    let operators = NodeSlot::empty(startup::startup_message_fn(
-        site.clone(),
-        cluster.control.clone(),
-    ));
+    let startup_message = startup::startup_message_fn(site.clone(), cluster.control.clone());
+    let operators = NodeSlot::empty(startup_message);
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
         .context("cannot serve the API socket")?;
@@ -115,15 +88,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         records,
         &mut subsystem,
     )?;
-    heartbeat_key::spawn_reloader(
-        bootstrap,
-        &parts.view.cluster,
-        heartbeat_key,
-        &mut subsystem,
-    );
+    if let Some(reloader) = KeyReloader::new(bootstrap, &parts.view.cluster, heartbeat_key) {
+        subsystem.spawn_actor("heartbeat key", clock, reloader);
+    }
     let (site, running) = (parts.view.site.clone(), parts.view.running.clone());
-    let sysctls = boot_sysctls::keep(boot_sysctls::path(file), site, running);
-    subsystem.spawn("node.sysctl", sysctls);
+    let sysctls = boot_sysctls::writer(boot_sysctls::path(file), site, running);
+    subsystem.spawn_actor("node.sysctl", parts.view.clock, sysctls);
     let directory = bootstrap.data_directory.clone();
     start_management(&parts, ends, &operators, directory, &mut subsystem)?;
     let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
@@ -147,13 +117,16 @@ fn start_management(
         records: api.records.clone(),
         peer: api.peer.clone(),
     };
-    let (server, slot) = (api.clone(), operators.clone());
-    let peer_rpc = async move { serve_peer(&server, &slot).await };
-    monitoring::start(&monitor, ends, peer_rpc, directory.clone(), subsystem)?;
+    peer_rpc::start(api, operators, subsystem);
+    monitoring::start(&monitor, ends, directory.clone(), subsystem)?;
     telemetry::start(&api.telemetry, subsystem);
-    let (data_plane, running) = (api.view.data_plane.clone(), api.view.running.clone());
-    let rule_log = crate::rule_log::run(data_plane, running, subsystem.shutdown());
-    subsystem.spawn("firewall log", rule_log);
+    let rule_log = crate::rule_log::RuleLogWriter {
+        clock: api.view.clock,
+        data_plane: api.view.data_plane.clone(),
+        running: api.view.running.clone(),
+        write_at: None,
+    };
+    subsystem.spawn_actor("firewall log", api.view.clock, rule_log);
     crate::session_records::start(&api.view, subsystem)
         .context("cannot start the export of session records")?;
     let started = api.view.web.start(

@@ -6,8 +6,8 @@ use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
 use runtime::{Clock, Subsystem};
 
+use crate::bootstrap::MemberListWriter;
 use crate::bootstrap::removed::RemovalWatch;
-use crate::bootstrap::sync_member_list;
 use crate::plan;
 use crate::shutdown;
 
@@ -21,8 +21,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
         .context("cannot start Raft on this witness")?;
-    let seeds = sync_member_list(file.to_owned(), bootstrap.local, cluster.control.clone());
-    subsystem.spawn("node.toml", seeds);
+    let seeds = MemberListWriter::new(file, bootstrap.local, &cluster.control);
+    subsystem.spawn_actor("node.toml", clock, seeds);
     tracing::info!(cluster = %bootstrap.cluster, "witness votes");
     let removal = RemovalWatch::new(bootstrap, &cluster.control);
     shutdown::run_until_stopped(subsystem, removal, None, None).await

@@ -6,25 +6,22 @@
 //! ```
 //!
 //! This crate owns the listeners and their connections, but no router state. All data comes through
-//! [`ports::Node`], and [`view`] converts other crates' records into replies.
+//! [`Node`] and its [`Handler`] for each call, and [`view`] converts other crates' records into replies.
 
-mod auth;
 mod backend;
 mod query;
 mod rpc;
 mod unix;
 pub mod web;
 
-pub use backend::diagnostics::DiagnosticsPort;
-pub use backend::flows::FlowsPort;
-pub use backend::management::{EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
-pub use backend::members::{MembersPort, Removal};
-pub use backend::ports::{
-    self, ApiError, Commit, Drill, DrillKind, Header, MaintenanceAction, Node, QuorumRecovery,
-    ReplyFuture, SwitchOver,
-};
+pub use backend::context::CallContext;
+pub use backend::handler::{Backend, Handler, Handlers};
+pub use backend::ports::{ApiError, Header, Node, Relayed, RelayedReply, ReplyFuture};
 pub use backend::slot::NodeSlot;
+pub use query::commit::Commit;
+pub use query::drill::{Drill, DrillKind};
 pub use query::flows::{DropFilter, NameFilter, TracedFlow};
+pub use query::history::HistoryQuery;
 pub use query::view::{FibFilter, RibFilter, SessionFilter};
 pub use query::{stats, view};
 pub use rpc::error::is_nonprinting;

@@ -1,11 +1,14 @@
-//! The gRPC services and their dispatcher, shared by the Unix socket and HTTPS.
+//! The gRPC dispatcher, shared by the Unix socket and HTTPS.
 
-mod diagnostics;
+mod bundle;
 pub(crate) mod dispatch;
-mod drill;
 pub(crate) mod error;
-mod flows;
-mod management;
-mod members;
-pub(crate) mod operator;
-pub(crate) mod relay;
+mod execute;
+pub(crate) mod json;
+pub(crate) mod reflect;
+mod relay;
+#[cfg(test)]
+mod tests;
+
+/// Maximum size of a request: the largest configuration, plus space for the other fields.
+pub(crate) const MAX_REQUEST_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;

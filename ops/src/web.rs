@@ -26,7 +26,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use recovery::HubStats;
 use runtime::{Clock, Shutdown, Subsystem, watch};
 use tokio::sync::oneshot;
@@ -37,8 +38,8 @@ pub use port::{CompletedCall, Settings, WebPort};
 pub use rest::openapi::openapi;
 use ws::{driver, feeder};
 
-/// Interval for polling the configuration and for retrying a failed listen.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval for retrying a failed listen.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -86,6 +87,7 @@ impl Web {
             .build()?;
         let supervisor = Supervisor {
             web: self.clone(),
+            changes: port.settings_changes(),
             port: Arc::new(port),
             slot,
             clock,
@@ -102,20 +104,21 @@ impl Web {
 struct Supervisor {
     web: Web,
     port: Arc<dyn WebPort>,
+    changes: BoxStream<'static, ()>,
     slot: NodeSlot,
     clock: Clock,
     directory: PathBuf,
 }
 
 impl Supervisor {
-    async fn run(self, mut shutdown: Shutdown) {
+    async fn run(mut self, mut shutdown: Shutdown) {
         while !shutdown.is_requested() {
-            let mut error = None;
-            if let Some(settings) = self.port.settings() {
+            let (settings, mut error) = (self.port.settings(), None);
+            let was_enabled = settings.is_some();
+            if let Some(settings) = settings {
                 // A panic caused by a client ends only the API sessions, never the node.
-                let served = std::panic::AssertUnwindSafe(self.serve(settings, shutdown.clone()))
-                    .catch_unwind()
-                    .await;
+                let serving = Box::pin(self.serve(settings, shutdown.clone()));
+                let served = std::panic::AssertUnwindSafe(serving).catch_unwind().await;
                 error = served
                     .unwrap_or_else(|_| Err("the server panicked and is restarting".to_owned()))
                     .err();
@@ -127,12 +130,22 @@ impl Supervisor {
                 error,
                 ..Status::default()
             });
-            let _timed_out = tokio::time::timeout(POLL_INTERVAL, shutdown.requested()).await;
+            self.wait(was_enabled, &mut shutdown).await;
+        }
+    }
+
+    /// Waits for new settings or the shutdown, but only for [`RETRY_INTERVAL`] if `must_retry` is set.
+    async fn wait(&mut self, must_retry: bool, shutdown: &mut Shutdown) {
+        // Cancel safe: all branches only wait.
+        tokio::select! {
+            Some(()) = self.changes.next() => {}
+            () = tokio::time::sleep(RETRY_INTERVAL), if must_retry => {}
+            () = shutdown.requested() => {}
         }
     }
 
     /// Serves until the node stops or the listen address changes.
-    async fn serve(&self, settings: Settings, mut shutdown: Shutdown) -> Result<(), String> {
+    async fn serve(&mut self, settings: Settings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
         // Host-service addresses are served even while the node lacks its API address.
         let listener = listener::bind_with(listen, !settings.also_listen.is_empty())
@@ -158,15 +171,16 @@ impl Supervisor {
             ..Status::default()
         });
         let following = async {
-            while tokio::time::timeout(POLL_INTERVAL, shutdown.requested())
-                .await
-                .is_err()
-                && let Some(now) = self.port.settings().filter(|now| now.listen == listen)
-            {
-                configured.send(now);
+            loop {
+                self.wait(self.web.error().is_some(), &mut shutdown).await;
+                let now = self.port.settings().filter(|now| now.listen == listen);
+                let Some(now) = now.filter(|_| !shutdown.is_requested()) else {
+                    return;
+                };
+                configured.send_if_changed(now);
                 if self.web.error().is_some() {
                     self.web.0.send_modify(|status| {
-                        status.error = listener::missing_address_error(listen)
+                        status.error = listener::missing_address_error(listen);
                     });
                 }
             }

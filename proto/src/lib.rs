@@ -15,7 +15,7 @@ pub mod raft {
     tonic::include_proto!("tandem.raft");
 }
 
-/// The operator API: `schema/ops.proto`, `members.proto` and `management.proto`.
+/// The operator API: `schema/ops.proto` and the other schemas of its package.
 #[allow(
     missing_docs,
     clippy::pedantic,
@@ -26,6 +26,7 @@ pub mod ops {
     tonic::include_proto!("tandem.ops");
 }
 
+pub mod call;
 pub mod call_metadata;
 mod connection;
 pub mod socket_path;

@@ -4,8 +4,8 @@
 //! roles, port blocks). The *state* group is in memory (sessions, neighbours). [`Cluster`] hides
 //! openraft, and [`test_support`] lets tests replace the store and the transport.
 //!
-//! An *incarnation* is one run of a member's process. A *lineage* is the control group since its
-//! bootstrap or its last forced quorum; messages call it the cluster generation.
+//! An *incarnation* is one run of a member's process. A *cluster generation* is the control group
+//! since its bootstrap or its last forced quorum.
 //!
 //! A module imports only from modules listed above it:
 //!
@@ -16,7 +16,7 @@
 //!   protocol      message encoding and validation
 //!   peers         local knowledge of each member
 //!   network       outgoing RPCs
-//!   consensus     running instances, proposals, voters
+//!   consensus     running instances, proposals, voters, quiet groups
 //!   replication   session changes, in and out
 //!   recovery      bootstrap, forced quorum, generations
 //!   handle        the node's handles to both groups
@@ -24,7 +24,7 @@
 //!   server        incoming RPCs
 //!   cluster       all handles together
 //!   startup       threads and wiring
-//!   seam          entry points for tests
+//!   test_support  entry points for tests
 //! ```
 
 mod cluster;
@@ -58,6 +58,7 @@ pub use membership::join::client::{JoinError, Joined, join};
 pub use membership::join::validate::check_address;
 pub use membership::maintenance::RenewError;
 pub use network::peer_rpc::PeerRpc;
+pub use peers::quiet::MAX_DETECTION_TIME;
 pub use peers::removal::RemovalNotice;
 pub use peers::roster::RosterView;
 pub use peers::rpc_handler::PeerRequest;

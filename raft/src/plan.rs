@@ -206,6 +206,8 @@ pub struct Limits {
     /// The number of log entries between two snapshots. Logs are in memory and snapshots are cheap clones, so the value
     /// is small.
     pub snapshot_interval: u64,
+    /// A further limit on `snapshot_interval` for the control group, whose entries hold whole configurations.
+    pub control_snapshot_interval: u64,
     /// The maximum size of the configurations that no other node is known to have, each counted as at least 16 KiB.
     /// Beyond it, commits are rejected until the other node has them or is removed.
     pub unreplicated_config_bytes: usize,
@@ -223,6 +225,8 @@ impl Default for Limits {
             batch: 8_000,
             // At least two seconds of batches.
             snapshot_interval: 512,
+            // The log then holds about as many configurations as the history.
+            control_snapshot_interval: 64,
             // Four thousand configurations of typical size: weeks of work, or a runaway script.
             unreplicated_config_bytes: 64 << 20,
             unread_batches: 1_024,

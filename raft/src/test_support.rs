@@ -18,3 +18,8 @@ pub use crate::store::{Change, Headroom, Key, KvStore, quarantined_configuration
 
 #[cfg(feature = "mutants")]
 pub use crate::mutants::{Mutant, choose};
+
+/// Whether both groups are quiet on the member with these handles.
+pub fn is_quiet(cluster: &crate::Cluster) -> bool {
+    cluster.control.local.quiet.is_idle()
+}

@@ -163,6 +163,7 @@ fn requests_from_non_members_or_with_wrong_headers_are_refused() {
         notice_seen: Some(u64::MAX),
         source,
         protocol: raft::test_support::PROTOCOL,
+        ..HelloRequest::default()
     };
     let server = fixture.server(FOLLOWER);
     assert!(server.hello(&hello(2, 1, "memory")).is_ok());

@@ -28,6 +28,7 @@ mod join_validation;
 mod late_witness;
 mod membership;
 mod partition;
+mod quiet;
 mod replacement;
 mod request_limits;
 mod restored_sole_voter;

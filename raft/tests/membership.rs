@@ -377,11 +377,11 @@ async fn unauthenticated_client_may_only_request_to_join() {
         .unwrap();
     let mut client = PeeringClient::new(channel);
     let hello = HelloRequest {
-        notice_seen: None,
         cluster_id: "west".to_owned(),
         node: 1,
         source: 1,
         protocol: raft::test_support::PROTOCOL,
+        ..HelloRequest::default()
     };
     let refused = client.hello(hello).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::Unauthenticated, "{refused}");

@@ -1,12 +1,13 @@
-//! A snapshot transfer resumes after broken streams without resending data.
+//! Snapshots keep the log short, and their transfer resumes after broken streams without resending data.
 
 use proto::raft::SnapshotChunk;
+use raft::test_support::KvStore;
 use raft::{Health, MemberRole};
 
 use crate::memory::{
     A, B, MemoryCluster, RecordedMessage, StreamBreak, W, eventually, virtual_time_runtime,
 };
-use crate::support::put_session;
+use crate::support::{put_session, set_config};
 
 /// Enough sessions for a snapshot of several chunks.
 const SESSIONS: u128 = 24_000;
@@ -260,4 +261,19 @@ fn a_node_whose_join_stalls_becomes_a_voter_in_a_new_generation() {
         .await;
         wait_until_a_caught_up(&trio).await;
     });
+}
+
+#[tokio::test(start_paused = true)]
+async fn control_log_does_not_grow_with_the_number_of_commits() {
+    let trio = MemoryCluster::new().formed().await;
+    for base in 0..600 {
+        let commit = set_config(base, &format!("configuration {base}"));
+        trio.cluster(A).control.propose(commit).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        for id in [A, B, W] {
+            let entries = trio.backup(id).0.entries().unwrap().len();
+            assert!(entries < 100, "{entries} entries on {id} at commit {base}");
+        }
+    }
+    assert_eq!(trio.cluster(B).control.state().revision().0, 600);
 }

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use types::Instant;
+use types::{Instant, Rate, TokenBucket};
 
 /// The times of the announcement rounds, as offsets from the start of the schedule.
 pub const ROUND_OFFSETS: [Duration; 6] = [
@@ -50,6 +50,7 @@ pub struct Announcer {
     /// The longest time between two refreshes.
     max_refresh_interval: Duration,
     run: Option<Run>,
+    rate: Rate,
     tokens: TokenBucket,
     pub(crate) counts: AnnouncementCounts,
 }
@@ -75,7 +76,8 @@ impl Announcer {
             addresses,
             max_refresh_interval,
             run: None,
-            tokens: TokenBucket::full(FRAMES_PER_SECOND),
+            rate: Rate::per_second(FRAMES_PER_SECOND, FRAMES_PER_SECOND),
+            tokens: TokenBucket::default(),
             counts: AnnouncementCounts::default(),
         }
     }
@@ -84,10 +86,9 @@ impl Announcer {
     #[must_use]
     pub fn for_vlans(self, vlans: usize) -> Self {
         let further = u16::try_from(vlans.saturating_sub(1)).unwrap_or(u16::MAX);
-        Self {
-            tokens: TokenBucket::full(FRAMES_PER_SECOND + RATE_PER_VLAN * u32::from(further)),
-            ..self
-        }
+        let frames = FRAMES_PER_SECOND + RATE_PER_VLAN * u32::from(further);
+        let rate = Rate::per_second(frames, frames);
+        Self { rate, ..self }
     }
 
     /// Starts a burst now, or defers it if the previous burst started too recently.
@@ -127,7 +128,7 @@ impl Announcer {
         if run.queue.is_empty() {
             Some(run.next_round_at())
         } else {
-            Some(self.tokens.next_at())
+            Some(self.tokens.next_token_at(self.rate))
         }
     }
 
@@ -147,7 +148,7 @@ impl Announcer {
                 self.counts.over_rate += self.addresses as u64;
             }
         }
-        if run.queue.is_empty() || !self.tokens.take(now) {
+        if run.queue.is_empty() || !self.tokens.take(self.rate, now) {
             return None;
         }
         run.queue.pop_front()
@@ -186,51 +187,6 @@ impl Run {
                 .saturating_mul(factor)
                 .min(max_refresh_interval)
         };
-    }
-}
-
-/// A token bucket of `rate` frames, refilled evenly.
-#[derive(Clone, Copy, Debug)]
-struct TokenBucket {
-    rate: u32,
-    left: u32,
-    /// The time up to which refills have been added.
-    counted_at: Instant,
-}
-
-impl TokenBucket {
-    fn refill_interval(&self) -> Duration {
-        Duration::from_secs(1) / self.rate
-    }
-
-    const fn full(rate: u32) -> Self {
-        Self {
-            rate,
-            left: rate,
-            counted_at: Instant::START,
-        }
-    }
-
-    fn next_at(&self) -> Instant {
-        if self.left > 0 {
-            self.counted_at
-        } else {
-            self.counted_at + self.refill_interval()
-        }
-    }
-
-    fn take(&mut self, now: Instant) -> bool {
-        let refill = (now - self.counted_at).as_nanos() / self.refill_interval().as_nanos();
-        let refill = u32::try_from(refill).unwrap_or(u32::MAX);
-        self.counted_at += self.refill_interval().saturating_mul(refill);
-        self.left = self.left.saturating_add(refill).min(self.rate);
-        match self.left.checked_sub(1) {
-            Some(left) => {
-                self.left = left;
-                true
-            }
-            None => false,
-        }
     }
 }
 

@@ -39,7 +39,7 @@ use crate::link_checks::LinkChecks;
 use crate::member::{self, Member};
 use crate::monitor::Monitor;
 use crate::neighbors::Neighbors;
-use crate::plan::{GroupPlan, NeighborPlan, StartError};
+use crate::plan::{GroupPlan, NeighborPlan, PEER_ALIVE_TIMEOUT, StartError};
 use crate::status::{GroupStatus, Handover, Scheduling};
 
 /// The heartbeat thread's `SCHED_FIFO` priority: above typical real-time programs, and below the kernel's own threads.
@@ -84,6 +84,8 @@ pub(crate) struct Driver {
     outputs: Outputs,
     /// The peer's latest heartbeat; `None` after a heartbeat timeout.
     peer: Option<PeerClaim>,
+    /// When [`GroupStatus::is_peer_alive`] ends without another heartbeat; `None` once it has.
+    peer_alive_until: Option<Instant>,
     watch: peer_failure::PeerWatch,
     /// When the next heartbeat or advertisement is overdue; `None` once it is.
     suspect_at: Option<Instant>,
@@ -94,6 +96,8 @@ pub(crate) struct Driver {
     resignations: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
+    /// Whether an [`Event::StatusChanged`] is due.
+    has_unreported_change: bool,
     next_fence_renewal_at: Instant,
     last_transition: Option<Transition>,
     last_departure: Option<Cause>,
@@ -150,11 +154,13 @@ impl Driver {
             requests,
             outputs,
             peer: None,
+            peer_alive_until: None,
             suspect_at: None,
             watch: peer_failure::PeerWatch::default(),
             resignations: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
+            has_unreported_change: true,
             next_fence_renewal_at: now,
             last_transition: None,
             last_departure: None,
@@ -205,18 +211,20 @@ impl Driver {
     }
 
     fn step(&mut self, now: Instant, late: Duration) {
+        // One poll saves a read of each of these sockets in most steps. The result of the preceding wait cannot be
+        // used, because it is older than the step's time.
+        let has_input = self.is_any_readable();
         // The read fails unless another thread has sent a wake-up.
-        let is_woken = self.requests.wake.read().is_ok();
+        let is_woken = has_input && self.requests.wake.read().is_ok();
         self.handle_requests(now);
-        if self.monitor.wants_check(&mut self.buffer, now) || is_woken {
+        if self.monitor.wants_check(has_input, &mut self.buffer, now) || is_woken {
             self.check_devices(now);
         }
-        let has_frames = self.members_have_frames();
-        if has_frames {
+        if has_input {
             self.drain_members(now);
         }
         self.drain_links(now);
-        if has_frames {
+        if has_input {
             self.drain_probes(now);
             self.drain_liveness(now);
         }
@@ -238,7 +246,8 @@ impl Driver {
         }
         self.repeat_resignations(now);
         self.allow_flooded(now);
-        if now >= self.next_status_at {
+        let has_timed_out = self.peer_alive_until.take_if(|at| *at <= now).is_some();
+        if has_timed_out || now >= self.next_status_at {
             self.publish(now);
         }
         self.renew_fence_lease(now);
@@ -261,6 +270,7 @@ impl Driver {
             Some(self.watch.next_at),
             Some(self.link_checks.next_at),
             self.suspect_at,
+            self.peer_alive_until,
             self.group.next_deadline(),
             self.links.next_deadline(),
             self.neighbors.next_deadline(),
@@ -275,11 +285,8 @@ impl Driver {
 
     /// Sleeps until `due`, or until any socket is readable. The following step reads all sockets.
     fn wait_until(&self, due: Instant) {
-        let fixed = [self.requests.wake.as_fd(), self.monitor.readable()];
-
-        let mut polled: Vec<_> = fixed
-            .into_iter()
-            .chain(self.member_sockets())
+        let mut polled: Vec<_> = self
+            .rarely_readable()
             .chain(self.links.readable())
             .chain(self.neighbors.readable())
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
@@ -289,8 +296,8 @@ impl Driver {
         let _ready = ppoll(&mut polled, Some(timeout), None);
     }
 
-    /// The sockets on the shared links.
-    fn member_sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+    /// The wake-up descriptor, the netlink socket and the sockets on the shared links.
+    fn rarely_readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.members
             .iter()
             .flat_map(|it| {
@@ -301,13 +308,12 @@ impl Driver {
                 ]
             })
             .flatten()
+            .chain([self.requests.wake.as_fd(), self.monitor.readable()])
     }
 
-    /// Whether any member socket is readable, which saves a read of each socket in most steps. The result of the
-    /// preceding wait cannot be used, because it is older than the step's time.
-    fn members_have_frames(&self) -> bool {
+    fn is_any_readable(&self) -> bool {
         let mut polled: Vec<_> = self
-            .member_sockets()
+            .rarely_readable()
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
         poll(&mut polled, PollTimeout::ZERO) != Ok(0)
@@ -352,8 +358,12 @@ impl Driver {
                         if let Some(sources) = fresh.sources {
                             self.dispatch(MachineEvent::PeerSources(sources), now);
                         }
-                        let says = |claim: PeerClaim| (claim.state, claim.lost, claim.parting);
-                        if self.peer.map(says) != Some(says(fresh.claim)) {
+                        let summary = |claim: PeerClaim| (claim.state, claim.lost, claim.parting);
+                        let was_alive = self
+                            .peer_alive_until
+                            .replace(now + PEER_ALIVE_TIMEOUT)
+                            .is_some();
+                        if !was_alive || self.peer.map(summary) != Some(summary(fresh.claim)) {
                             self.next_status_at = now;
                         }
                         self.peer = Some(fresh.claim);

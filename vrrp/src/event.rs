@@ -12,6 +12,9 @@ use vrrp_machine::{Cause, DualActive, NeighborReachability, StateName};
 pub enum Event {
     /// The group's state changed, and the immediate actions have been performed.
     Transition(Transition),
+    /// The epoch fence, or a state in the group's status, has changed. The new status is already published. Counters
+    /// and timestamps do not cause this event.
+    StatusChanged,
     /// The peer is Active too, under a lower epoch. A heartbeat has been sent to make it step down.
     Conflict {
         /// The local epoch, which wins.

@@ -42,7 +42,7 @@ pub use link_checks::{LinkCheckPlan, LinkCheckStatus, NetworkPlan};
 pub use liveness::PathState;
 pub use plan::{
     Addresses, BfdPlan, ForwardFlooded, GroupPlan, GroupSettings, LinkPlan, MemberPlan,
-    NeighborPlan, StartError, virtual_link_local,
+    NeighborPlan, PEER_ALIVE_TIMEOUT, StartError, virtual_link_local,
 };
 pub use socket::Device;
 pub use status::{

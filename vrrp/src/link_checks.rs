@@ -43,7 +43,7 @@ pub struct NetworkPlan {
 }
 
 /// The results of a group's link checks.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LinkCheckStatus {
     /// The state of each checked network-interface.
     pub networks: BTreeMap<Giid, Connectivity>,

@@ -28,9 +28,9 @@ impl Monitor {
         })
     }
 
-    /// Drains the netlink events, and returns whether the link states should be read now.
-    pub(crate) fn wants_check(&mut self, buffer: &mut [u8], now: Instant) -> bool {
-        let event = self.events.drain(buffer);
+    /// Drains the netlink events if there may be any, and returns whether the link states should be read now.
+    pub(crate) fn wants_check(&mut self, has_input: bool, buffer: &mut [u8], now: Instant) -> bool {
+        let event = has_input && self.events.drain(buffer);
         let due = now >= self.next_check_at;
         if event || due {
             self.next_check_at = now + RECHECK_INTERVAL;

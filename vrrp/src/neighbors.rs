@@ -1,14 +1,14 @@
 //! Probes tracked neighbours and hosts behind them from this node's own address, and runs BFD where
 //! configured.
 
-mod prober;
+mod sockets;
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use types::{Instant, MacAddr};
+use types::{Instant, MacAddr, Prober};
 use vrrp_machine::tracking::MIN_TRACKING_INTERVAL;
 use vrrp_machine::{NeighborPenaltyInput, NeighborReachability, PriorityPenalty, Tracker};
 use wire::bfd::Hops;
@@ -17,7 +17,7 @@ use crate::bfd::{Bfd, BfdReachability};
 use crate::plan::NeighborPlan;
 use crate::socket::close_in_background;
 use crate::status::NeighborStatus;
-use prober::Prober;
+use sockets::ProbeSockets;
 
 /// The minimum time between two probes of a remote host or a service, which may belong to a third party.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,18 +51,13 @@ struct Neighbor {
     plan: NeighborPlan,
     tracker: Tracker,
     /// The probe sockets; `None` while the device is missing or they cannot be opened.
-    prober: Option<Prober>,
+    sockets: Option<ProbeSockets>,
     /// The MAC address from which the neighbour last replied.
     mac: Option<MacAddr>,
-    /// Whether the latest probe is still unanswered.
-    awaiting_reply: bool,
-    /// Whether the probe before the latest one went unanswered.
-    missed_previous_probe: bool,
+    /// The probes and their replies. `tracker` also counts BFD.
+    prober: Prober,
     /// The BFD session, which starts once the neighbour's MAC address is resolved.
     bfd: Option<Bfd>,
-    probes_sent: u64,
-    replies_received: u64,
-    last_reply_at: Option<Instant>,
     /// The reachability that was last reported.
     reported: NeighborReachability,
 }
@@ -201,8 +196,8 @@ impl Neighbors {
     /// The descriptors to poll for input.
     pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.tracked.iter().flat_map(|neighbor| {
-            let prober = neighbor.prober.iter().flat_map(Prober::readable);
-            prober.chain(neighbor.bfd.as_ref().map(Bfd::readable))
+            let sockets = neighbor.sockets.iter().flat_map(ProbeSockets::readable);
+            sockets.chain(neighbor.bfd.as_ref().map(Bfd::readable))
         })
     }
 
@@ -219,14 +214,10 @@ impl Neighbor {
         Self {
             plan,
             tracker,
-            prober: None,
+            sockets: None,
             mac: None,
-            awaiting_reply: false,
-            missed_previous_probe: false,
+            prober: Prober::default(),
             bfd: None,
-            probes_sent: 0,
-            replies_received: 0,
-            last_reply_at: None,
             reported,
         }
     }
@@ -234,7 +225,7 @@ impl Neighbor {
     /// Applies a plan for the same neighbour, which may have another weight or a recreated device.
     fn with_plan(mut self, plan: &NeighborPlan) -> Self {
         if self.plan.resolved_device != plan.resolved_device {
-            close_in_background((self.prober.take(), self.bfd.take()));
+            close_in_background((self.sockets.take(), self.bfd.take()));
         }
         self.plan = plan.clone();
         self
@@ -254,7 +245,7 @@ impl Neighbor {
     /// Whether a standby must treat the neighbour as possibly unreachable. That includes a BFD session that has not
     /// been Up yet, because its path may not forward at all.
     fn is_doubtful(&self) -> bool {
-        let is_silent = self.missed_previous_probe && self.decisive_bfd().is_none();
+        let is_silent = self.prober.stats().misses > 0 && self.decisive_bfd().is_none();
         self.tracker.is_doubtful() || is_silent || self.lacks_bfd()
     }
 
@@ -272,21 +263,19 @@ impl Neighbor {
 
     fn read_replies(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
         let by_answers = self.decisive_bfd().is_none();
-        let Some(prober) = &mut self.prober else {
+        let Some(sockets) = &mut self.sockets else {
             return;
         };
-        let received = prober.read_replies(&self.plan, buffer, frame);
+        let received = sockets.read_replies(&self.plan, buffer, frame);
         if let Some(mac) = received.mac {
             if self.mac != Some(mac) {
                 // Probe the tracked host now, because its earlier probe lacked this MAC address or went to the old one.
-                prober.probe_host(&self.plan, mac, self.probes_sent, frame);
+                sockets.probe_host(&self.plan, mac, self.prober.stats().sent, frame);
             }
             self.mac = Some(mac);
         }
         if received.is_answered {
-            self.replies_received += u64::from(std::mem::take(&mut self.awaiting_reply));
-            self.missed_previous_probe = false;
-            self.last_reply_at = Some(now);
+            self.prober.on_reply(Prober::UNNUMBERED, now);
             if by_answers {
                 self.tracker.on_reply();
             }
@@ -294,7 +283,7 @@ impl Neighbor {
     }
 
     fn poll_bfd(&mut self, buffer: &mut [u8], number: &mut NonZeroU32, now: Instant) {
-        let (Some(timers), Some(mac), Some(prober)) = (self.plan.bfd, self.mac, &self.prober)
+        let (Some(timers), Some(mac), Some(sockets)) = (self.plan.bfd, self.mac, &self.sockets)
         else {
             return;
         };
@@ -306,8 +295,8 @@ impl Neighbor {
                 Some(_) => Hops::Many,
             };
             self.bfd = Bfd::open(
-                prober.device,
-                ((prober.source, self.plan.address), hops),
+                sockets.device,
+                ((sockets.source, self.plan.address), hops),
                 timers,
                 *number,
                 now,
@@ -321,7 +310,7 @@ impl Neighbor {
             (BfdReachability::Up, BfdReachability::Down) => self.tracker.mark_lost(),
             // While BFD is Up, count one reply per probe interval.
             (_, BfdReachability::Up) if self.tracker.next_probe_at() <= now => {
-                self.tracker.on_reply()
+                self.tracker.on_reply();
             }
             (
                 BfdReachability::Unknown
@@ -338,20 +327,18 @@ impl Neighbor {
     fn send_probe(&mut self, frame: &mut Vec<u8>, now: Instant) {
         // Broadcast after a missed reply, because another machine may have the address now, such as a gateway's
         // standby.
-        let known = self.mac.filter(|_| !self.awaiting_reply);
+        let known = self.mac.filter(|_| !self.prober.is_waiting());
         self.tracker.on_probe_sent(now);
-        self.missed_previous_probe = self.awaiting_reply;
-        self.awaiting_reply = true;
-        self.probes_sent += 1;
-        if self.prober.is_none() {
-            self.prober = Prober::open(&self.plan);
+        self.prober.on_sent(Prober::UNNUMBERED, now);
+        if self.sockets.is_none() {
+            self.sockets = ProbeSockets::open(&self.plan);
         }
-        let Some(prober) = &mut self.prober else {
+        let Some(sockets) = &mut self.sockets else {
             return;
         };
-        prober.probe_link_layer(&self.plan, known, frame);
+        sockets.probe_link_layer(&self.plan, known, frame);
         if let Some(mac) = self.mac {
-            prober.probe_host(&self.plan, mac, self.probes_sent, frame);
+            sockets.probe_host(&self.plan, mac, self.prober.stats().sent, frame);
         }
     }
 
@@ -362,19 +349,23 @@ impl Neighbor {
     }
 
     fn status(&self) -> NeighborStatus {
+        let stats = self.prober.stats();
         NeighborStatus {
             address: self.plan.address,
             gateway: self.plan.gateway,
             tcp_port: self.plan.tcp_port,
             http_path: self.plan.http_path.clone(),
-            http_status: self.prober.as_ref().and_then(|prober| prober.http_status),
+            http_status: self
+                .sockets
+                .as_ref()
+                .and_then(|sockets| sockets.http_status),
             device: self.plan.device.clone(),
             weight: self.plan.weight,
             is_other_router: self.plan.is_other_router,
             reachability: self.tracker.reachability(),
-            probes_sent: self.probes_sent,
-            replies_received: self.replies_received,
-            last_reply_at: self.last_reply_at,
+            probes_sent: stats.sent,
+            replies_received: stats.received,
+            last_reply_at: stats.last_reply_at,
             lacks_bfd: self.lacks_bfd(),
             bfd: self.bfd.as_ref().map(Bfd::status),
         }

@@ -16,6 +16,8 @@ use crate::socket::Device;
 
 /// The upper limit of the heartbeat interval, which keeps failure detection fast with slow advertisements.
 const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest time after its last heartbeat for which the peer is reported as alive, with any configuration.
+pub const PEER_ALIVE_TIMEOUT: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(TIMEOUT_INTERVALS);
 
 /// The configuration of one redundancy group on this node.
 #[derive(Clone, Debug)]

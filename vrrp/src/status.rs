@@ -108,6 +108,9 @@ pub struct GroupStatus {
     pub transitions: u64,
     /// The peer's state from its latest heartbeat; `None` after a heartbeat timeout.
     pub peer: Option<PeerStatus>,
+    /// Whether a heartbeat arrived within [`PEER_ALIVE_TIMEOUT`](crate::PEER_ALIVE_TIMEOUT). The HA links stay up for
+    /// longer if the peer's process stalls.
+    pub is_peer_alive: bool,
     /// The virtual routers.
     pub members: Vec<MemberStatus>,
     /// The tracked neighbours.
@@ -153,6 +156,35 @@ pub struct PeerStatus {
 }
 
 impl GroupStatus {
+    /// Whether the two snapshots differ only in counters, measurements and the times of periodic messages.
+    pub(crate) fn has_same_states(&self, other: &Self) -> bool {
+        let group = |it: &Self| {
+            (
+                (it.epoch, it.transitions, it.peer, it.last_handover),
+                (it.priority, it.effective_priority, it.penalty, it.preempt),
+                (it.interval, it.detection_skew),
+                (it.ready_at, it.conflict_over_at, it.is_held_by_probes),
+                (it.is_simulating_failure, it.is_settling, it.is_peer_alive),
+            )
+        };
+        let member = |it: &MemberStatus| {
+            (
+                (it.giid, it.state, it.link_up, it.advertises, it.liveness),
+                it.interfaces.len(),
+                it.vrrpv2_router.map(|router| router.address),
+                it.foreign_router.map(|(address, _)| address),
+            )
+        };
+        let neighbor = |it: &NeighborStatus| (it.address, it.reachability, it.lacks_bfd);
+        let link = |it: &LinkStatus| (it.up, it.is_bidirectional);
+        self.state == other.state
+            && group(self) == group(other)
+            && self.link_checks == other.link_checks
+            && is_equal_by(&self.members, &other.members, member)
+            && is_equal_by(&self.neighbors, &other.neighbors, neighbor)
+            && is_equal_by(&self.links, &other.links, link)
+    }
+
     /// How far the peer's clock is ahead, in microseconds, as measured on the HA link with the lowest round-trip time.
     pub fn clock_ahead_us(&self) -> Option<i64> {
         let measured = self
@@ -210,6 +242,10 @@ impl GroupStatus {
     pub const fn links_down(&self) -> u16 {
         links_down(self.penalty)
     }
+}
+
+fn is_equal_by<T, K: PartialEq>(left: &[T], right: &[T], key: impl Fn(&T) -> K) -> bool {
+    left.iter().map(&key).eq(right.iter().map(&key))
 }
 
 impl PeerStatus {

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Instant, MacAddr};
+use types::{Instant, MacAddr, Prober};
 use wire::presence;
 
 use crate::socket::FramePort;
@@ -36,7 +36,7 @@ impl UnicastPeers {
             let known = before
                 .iter()
                 .find(|(known, _)| known.address == port.address);
-            (port, known.map(|(_, it)| *it).unwrap_or_default())
+            (port, known.map(|(_, it)| it.clone()).unwrap_or_default())
         }));
     }
 
@@ -62,7 +62,7 @@ impl UnicastPeers {
         {
             let Some(port) = reply_socket else { continue };
             port.for_each_frame(buffer, |frame| {
-                known.record_reply(presence::neighbor_reply(frame, *address));
+                known.record_reply(presence::neighbor_reply(frame, *address), now);
             });
             let mut frame = Vec::new();
             if known.take_due_request(now)
@@ -96,35 +96,33 @@ fn bits(address: IpAddr) -> u128 {
 }
 
 /// The address resolution state of a unicast peer.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct PeerResolution {
     /// The MAC address from which the peer last replied.
     mac: Option<MacAddr>,
-    /// The number of requests sent since the last reply.
-    unanswered: u8,
-    next_request_at: Instant,
+    prober: Prober,
 }
 
 impl PeerResolution {
-    const fn record_reply(&mut self, answer: Option<MacAddr>) {
+    fn record_reply(&mut self, answer: Option<MacAddr>, now: Instant) {
         if answer.is_some() {
-            (self.mac, self.unanswered) = (answer, 0);
+            self.mac = answer;
+            self.prober.on_reply(Prober::UNNUMBERED, now);
         }
     }
 
     /// Returns whether a resolution request is due at `now`, and if so records it as sent.
     fn take_due_request(&mut self, now: Instant) -> bool {
-        let is_due = now >= self.next_request_at;
+        let is_due = self.prober.is_due(RESOLVE_INTERVAL, now);
         if is_due {
-            self.next_request_at = now + RESOLVE_INTERVAL;
-            self.unanswered = self.unanswered.saturating_add(1);
+            self.prober.on_sent(Prober::UNNUMBERED, now);
         }
         is_due
     }
 
     /// The peer's MAC address, unless a request has gone unanswered and another machine may have its address.
     fn confirmed_mac(&self) -> Option<MacAddr> {
-        self.mac.filter(|_| self.unanswered <= 1)
+        self.mac.filter(|_| self.prober.stats().misses == 0)
     }
 
     fn macs(&self) -> impl Iterator<Item = MacAddr> {
@@ -144,7 +142,7 @@ mod tests {
         let mut after = |seconds, answer| {
             assert!(known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
             assert!(!known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
-            known.record_reply(answer);
+            known.record_reply(answer, Instant::START + RESOLVE_INTERVAL * seconds);
             known.macs().collect::<Vec<_>>()
         };
         assert_eq!(after(0, None), [MacAddr::BROADCAST]);

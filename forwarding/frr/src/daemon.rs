@@ -1,4 +1,4 @@
-//! Starts and restarts one FRR daemon.
+//! FRR's daemons, with their files and command lines.
 
 use core::fmt;
 use std::io::{self, Write as _};
@@ -8,21 +8,18 @@ use std::time::Duration;
 
 use config::valid::{OspfVersion, Protocols};
 use fib::Origin;
-use runtime::{Clock, watch};
-use tokio::net::unix::pipe;
-use tokio::process::{Child, Command};
-use tokio::task::JoinSet;
-use types::Instant;
+use runtime::daemon::Policy;
+use tokio::process::Command;
 
-use crate::namespace::{CONFIG_DIR, Namespace, PRIVATE_DIR};
-use crate::plan::{Stanza, lines};
+use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_DIR};
 
-/// The initial restart delay. It doubles each time a daemon exits soon after its start.
-const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
-const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
-
-/// A daemon that does not reply to polls for this long is restarted. watchfrr uses the same timeout.
-const HANG_TIMEOUT: Duration = Duration::from_secs(90);
+pub(crate) const POLICY: Policy = Policy {
+    max_restart_delay: Duration::from_secs(30),
+    log_filter,
+    log_failure: |message, again_in| {
+        tracing::warn!(event = "routing-daemon", ?again_in, "{message}");
+    },
+};
 
 /// The FRR daemons that Tandem runs, in start order.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -43,19 +40,6 @@ pub enum Daemon {
     Ospf6,
     /// PIM for IPv4.
     Pim,
-}
-
-/// The state of a daemon.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct DaemonState {
-    /// The process ID and start time; `None` while the daemon is not running.
-    pub running: Option<(u32, Instant)>,
-    /// When the daemon started, or last replied to a poll.
-    pub answered_at: Instant,
-    /// How often the daemon has exited unexpectedly, or failed to start.
-    pub failures: u32,
-    /// The time and description of the last failure.
-    pub last_failure: Option<(Instant, String)>,
 }
 
 impl Daemon {
@@ -116,134 +100,14 @@ impl fmt::Display for Daemon {
     }
 }
 
-/// The supervision state of a configured daemon, whether or not it is running.
-#[derive(Default)]
-pub(crate) struct SupervisedDaemon {
-    pub(crate) state: DaemonState,
-    process: Option<Process>,
-    /// The earliest time for the next start.
-    restart_at: Instant,
-    restart_delay: Duration,
-}
-
-/// A running daemon process, which is killed on drop.
-struct Process {
-    child: Child,
-    /// The configuration that the process currently has.
-    config: Vec<Stanza>,
-    last_output: watch::Receiver<String>,
-    _log: JoinSet<()>,
-}
-
-impl SupervisedDaemon {
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
-        self.process.is_none() && now >= self.restart_at
+/// Removes the timestamp and any password from a line of output.
+fn log_filter(line: &str) -> Option<&str> {
+    // A daemon that rejects an option prints the cause and then its whole usage text.
+    if line.starts_with("Invalid options") || line.starts_with("Usage: ") {
+        return None;
     }
-
-    /// The daemon's current configuration, if it is running.
-    pub(crate) fn config_mut(&mut self) -> Option<&mut Vec<Stanza>> {
-        self.process.as_mut().map(|process| &mut process.config)
-    }
-
-    pub(crate) async fn start(
-        &mut self,
-        (namespace, programs): (&Namespace, &Path),
-        (daemon, text): (Daemon, &[Stanza]),
-        has_mgmtd: bool,
-        clock: Clock,
-    ) {
-        let now = clock.now();
-        let (program, user) = (programs.join(daemon.to_string()), namespace.user);
-        let file = lines(text).join("\n") + "\n";
-        match namespace
-            .run(move || spawn(daemon, &program, &file, user, has_mgmtd))
-            .await
-        {
-            Ok((child, output)) => {
-                let (output_tx, last_output) = watch::channel(String::new());
-                let mut log = JoinSet::new();
-                log.spawn(crate::log::forward(
-                    daemon.to_string(),
-                    output,
-                    output_tx,
-                    clock,
-                ));
-                self.state.running = child.id().map(|id| (id, now));
-                self.state.answered_at = now;
-                self.process = Some(Process {
-                    child,
-                    config: text.to_vec(),
-                    last_output,
-                    _log: log,
-                });
-            }
-            Err(error) => self.fail(daemon, format!("cannot be started: {error}"), now),
-        }
-    }
-
-    /// Checks whether the process has exited since the last call, and records that as a failure.
-    pub(crate) fn check_exited(&mut self, daemon: Daemon, now: Instant) -> bool {
-        let Some(process) = &mut self.process else {
-            return false;
-        };
-        let Ok(Some(status)) = process.child.try_wait() else {
-            return false;
-        };
-        let why = match status.code() {
-            Some(_) => format!("exited with {status}: {}", *process.last_output.get()),
-            None => format!("was terminated by {status}"),
-        };
-        self.fail(daemon, why, now);
-        true
-    }
-
-    /// Records the result of a poll. Kills the daemon and returns `true` if it has not replied for `HANG_TIMEOUT`.
-    pub(crate) fn kill_if_hung(
-        &mut self,
-        daemon: Daemon,
-        has_answered: bool,
-        now: Instant,
-    ) -> bool {
-        if has_answered {
-            self.state.answered_at = now;
-        }
-        let hangs = self.process.is_some() && now - self.state.answered_at > HANG_TIMEOUT;
-        if hangs {
-            self.fail(
-                daemon,
-                format!("has not answered for {HANG_TIMEOUT:?}"),
-                now,
-            );
-        }
-        hangs
-    }
-
-    /// Kills the process, and schedules a restart after a short delay.
-    pub(crate) fn kill(&mut self, now: Instant) {
-        if self.process.take().is_some() {
-            self.state.running = None;
-            self.restart_at = now + MIN_RESTART_DELAY;
-        }
-    }
-
-    fn fail(&mut self, daemon: Daemon, why: String, now: Instant) {
-        let lived = self.state.running.take().map(|(_, since)| now - since);
-        self.restart_delay = match lived {
-            Some(lived) if lived > MAX_RESTART_DELAY => MIN_RESTART_DELAY,
-            Some(_) | None => (self.restart_delay * 2).clamp(MIN_RESTART_DELAY, MAX_RESTART_DELAY),
-        };
-        if self
-            .state
-            .last_failure
-            .as_ref()
-            .is_none_or(|(_, last)| lived.is_some() || *last != why)
-        {
-            tracing::warn!(event = "routing-daemon", again_in = ?self.restart_delay, "{daemon} {why}");
-        }
-        (self.process, self.restart_at) = (None, now + self.restart_delay);
-        self.state.failures += 1;
-        self.state.last_failure = Some((now, why));
-    }
+    let message = line.split_once("] ").map_or(line, |(_, message)| message);
+    Some(crate::vty::before_secret(message).trim())
 }
 
 fn check_multicast_routing() -> io::Result<()> {
@@ -255,14 +119,14 @@ fn check_multicast_routing() -> io::Result<()> {
     ))
 }
 
-/// Starts a daemon from the namespace thread. Returns the process and its output.
-fn spawn(
+/// Writes a daemon's configuration `text` from the namespace thread, and returns its command line.
+pub(crate) fn command(
     daemon: Daemon,
     program: &Path,
     text: &str,
-    (user, group): (&str, u32),
+    (user, group): DaemonUser,
     has_mgmtd: bool,
-) -> io::Result<(Child, pipe::Receiver)> {
+) -> io::Result<Command> {
     if daemon == Daemon::Pim {
         check_multicast_routing()?;
     }
@@ -297,7 +161,6 @@ fn spawn(
             }
         }
     }
-    let (output, input) = io::pipe()?;
     let mut command = Command::new(program);
     command.args(["-u", user, "-g", user, "-i", &pid]);
     if !(has_mgmtd && matches!(daemon, Daemon::Mgmt | Daemon::Static)) {
@@ -309,10 +172,18 @@ fn spawn(
         // The netlink buffer must hold the notifications for a full table.
         command.args(["-M", "dplane_fpm_nl", "-s", "90000000"]);
     }
-    command
-        .stdin(std::process::Stdio::null())
-        .stderr(input.try_clone()?)
-        .stdout(input);
-    let child = command.kill_on_drop(true).spawn()?;
-    Ok((child, pipe::Receiver::from_owned_fd(output.into())?))
+    Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_ends_at_the_usage_text() {
+        let cause = "staticd: invalid option -- 'f'";
+        assert_eq!(log_filter(cause), Some(cause));
+        assert_eq!(log_filter("Invalid options."), None);
+        assert_eq!(log_filter("Usage: staticd [OPTION...]"), None);
+    }
 }

@@ -3,11 +3,10 @@
 
 use std::net::Ipv4Addr;
 
+use runtime::daemon::{Namespace, NamespaceError, during};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use wire::fpm::{Malformed, Message, PORT, read};
-
-use crate::namespace::{Namespace, NamespaceError, during};
 
 /// The read buffer's size: a few thousand routes, and more than the longest frame.
 const READ_BUFFER_BYTES: usize = 128 << 10;

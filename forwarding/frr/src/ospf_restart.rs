@@ -11,12 +11,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use runtime::Clock;
+use runtime::daemon::Namespace;
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use crate::daemon::Daemon;
 use crate::grace::Announcer;
-use crate::namespace::{Namespace, SOCKET_DIR, STATE_DIR};
+use crate::namespace::{SOCKET_DIR, STATE_DIR};
 use crate::plan::RestartLink;
 
 /// An interface, and the address that OSPF uses on it.

@@ -7,10 +7,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use nix::net::if_::if_nametoindex;
 use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth};
+use runtime::daemon::{Namespace, NamespaceError, during};
 use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
 
-use crate::namespace::{Namespace, NamespaceError, during};
 use crate::plan::{PuntInterface, device, ifindex};
 
 /// The index of the loopback device in every namespace.

@@ -4,31 +4,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use fib::Origin;
 use routing::{Event, Progress};
+use runtime::daemon::{DaemonState, Namespace, NamespaceError, Supervisor};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
-use crate::daemon::{Daemon, DaemonState, SupervisedDaemon};
+use crate::daemon::{self, Daemon, POLICY};
 use crate::fpm::{FpmEvent, FpmServer};
-use crate::namespace::{Namespace, NamespaceError};
+use crate::namespace::{self, DaemonUser};
 use crate::observation::Observation;
 use crate::ospf_restart::Restart;
-use crate::plan::{Plan, PuntInterface, changes, difference};
+use crate::plan::{Plan, PuntInterface, Stanza, changes, difference, lines};
 use crate::punt_interfaces::{PuntInterfaces, VethPair};
 use crate::shutdown::shut_down_protocols;
 use crate::vty::{Vty, VtyError};
 
-/// The interval at which the daemon processes are checked.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a start or a change is tried again while it waits, for example for another daemon's socket.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between vty polls while a protocol is converging.
 const CONVERGING_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const STABLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time a new daemon may take to read its configuration and accept vty connections.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A daemon that does not reply to polls for this long is restarted. watchfrr uses the same timeout.
+const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The desired state of the routing stack.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -44,7 +48,7 @@ pub struct DesiredState {
 }
 
 /// The observed state of the routing stack.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Status {
     /// The state of each daemon in the plan.
     pub daemons: BTreeMap<Daemon, DaemonState>,
@@ -57,12 +61,15 @@ pub struct Status {
 /// FRR's namespaces with their daemons and punt interfaces. All are destroyed on drop.
 pub struct Stack {
     namespace: Namespace,
+    user: DaemonUser,
     punt_interfaces: PuntInterfaces,
     fpm: FpmServer,
     programs: PathBuf,
     home: PathBuf,
     clock: Clock,
-    daemons: BTreeMap<Daemon, SupervisedDaemon>,
+    daemons: BTreeMap<Daemon, Supervisor>,
+    /// The configuration that each daemon was last given.
+    configs: BTreeMap<Daemon, Vec<Stanza>>,
     restarts: BTreeMap<Daemon, Restart>,
     down: BTreeSet<Giid>,
     /// The running poll, if any. It is cancelled when a daemon exits, because its result would be outdated.
@@ -81,15 +88,17 @@ impl Stack {
         interfaces: &[PuntInterface],
         clock: Clock,
     ) -> Result<Self, NamespaceError> {
-        let namespace = Namespace::new(home).await?;
+        let (namespace, user) = namespace::create(home).await?;
         Ok(Self {
             punt_interfaces: PuntInterfaces::create(&namespace, interfaces).await?,
             fpm: FpmServer::listen(&namespace).await?,
             namespace,
+            user,
             programs: programs.to_owned(),
             home: home.to_owned(),
             clock,
             daemons: BTreeMap::new(),
+            configs: BTreeMap::new(),
             restarts: BTreeMap::new(),
             down: BTreeSet::new(),
             observing: JoinSet::new(),
@@ -107,31 +116,59 @@ impl Stack {
     /// Supervises FRR until the receiver of `events` is dropped. A full queue applies backpressure to zebra.
     pub async fn run(
         mut self,
-        desired: watch::Receiver<DesiredState>,
+        mut desired: watch::Receiver<DesiredState>,
         events: MailboxSender<Event>,
         status: watch::Sender<Status>,
     ) {
-        let mut poll_at = Instant::START;
+        desired.mark_changed();
+        let mut reconciled_at = Instant::START;
         loop {
+            let deadline = self.deadline(&desired.get(), reconciled_at + RETRY_INTERVAL);
             // Cancel safe: each branch only waits, and consumes nothing unless it wins.
-            tokio::select! {
-                fpm_event = self.fpm.next() => self.on_fpm_event(fpm_event),
-                Some(Ok((observation, progress))) = self.observing.join_next() => {
-                    self.observe(observation, progress);
+            let must_reconcile = tokio::select! {
+                fpm_event = self.fpm.next() => {
+                    self.on_fpm_event(fpm_event);
+                    false
                 }
-                () = self.clock.wait_until(Some(poll_at)) => {
-                    let desired = desired.cloned();
-                    self.reconcile(desired).await;
-                    status.send(self.status());
-                    poll_at = self.clock.now() + POLL_INTERVAL;
+                Some(polled) = self.observing.join_next() => {
+                    if let Ok((observation, progress)) = polled {
+                        self.observe(observation, progress);
+                    }
+                    false
                 }
+                () = first_exit(&mut self.daemons) => true,
+                Ok(()) = desired.changed() => true,
+                () = self.clock.wait_until(deadline) => true,
+            };
+            if must_reconcile {
+                self.reconcile(desired.get()).await;
+                reconciled_at = self.clock.now();
             }
+            status.send_if_changed(self.status());
             for event in std::mem::take(&mut self.events) {
                 if events.send(event).await.is_err() {
                     return;
                 }
             }
         }
+    }
+
+    /// When the next start, change or poll is due. Unfinished work waits at least until `retry_at`.
+    fn deadline(&self, desired: &DesiredState, retry_at: Instant) -> Option<Instant> {
+        let daemons = self
+            .daemons
+            .iter()
+            .filter_map(|(daemon, it)| match it.start_at() {
+                Some(at) => desired.may_start.then_some(at.max(retry_at)),
+                None => (self.configs.get(daemon) != desired.plan.configs.get(daemon))
+                    .then_some(retry_at),
+            });
+        let links = (desired.down != self.down).then_some(retry_at);
+        let may_poll = self.observing.is_empty() && !desired.plan.configs.is_empty();
+        daemons
+            .chain(links)
+            .chain(may_poll.then_some(self.observe_at))
+            .min()
     }
 
     fn on_fpm_event(&mut self, fpm_event: FpmEvent) {
@@ -163,14 +200,15 @@ impl Stack {
         if self.reap_exited() {
             return;
         }
-        let (now, mut daemons) = (self.clock.now(), self.daemons.iter_mut());
-        let hung = daemons.find_map(|(daemon, it)| {
-            let has_answered = observation.responsive.contains(daemon);
-            it.kill_if_hung(*daemon, has_answered, now)
-                .then_some(*daemon)
-        });
-        if let Some(daemon) = hung {
-            return self.kill_with_dependents(daemon);
+        let now = self.clock.now();
+        for (&daemon, supervisor) in &mut self.daemons {
+            let state = supervisor.state();
+            if observation.responsive.contains(&daemon) {
+                supervisor.answered();
+            } else if state.running.is_some() && now - state.answered_at > HANG_TIMEOUT {
+                supervisor.fail(format!("has not answered for {HANG_TIMEOUT:?}"));
+                return self.kill_with_dependents(daemon);
+            }
         }
         self.observation = observation;
         let events = progress
@@ -181,10 +219,8 @@ impl Stack {
 
     /// Handles the daemons that have exited, and returns whether there were any.
     fn reap_exited(&mut self) -> bool {
-        let now = self.clock.now();
         let daemons = self.daemons.iter_mut();
-        let ended =
-            daemons.filter_map(|(daemon, it)| it.check_exited(*daemon, now).then_some(*daemon));
+        let ended = daemons.filter_map(|(daemon, it)| it.reap().then_some(*daemon));
         let ended: Vec<_> = ended.collect();
         for daemon in &ended {
             self.kill_with_dependents(*daemon);
@@ -194,11 +230,10 @@ impl Stack {
 
     /// Kills a daemon, if it still runs, and the daemons that depend on it.
     fn kill_with_dependents(&mut self, gone: Daemon) {
-        let now = self.clock.now();
         // A daemon sends zebra its whole table only at startup, and recursive routes depend on static ones.
         let is_affected = |daemon| daemon == gone || gone.is_essential();
-        for (daemon, supervised) in self.daemons.iter_mut().filter(|(it, _)| is_affected(**it)) {
-            supervised.kill(now);
+        for (daemon, supervisor) in self.daemons.iter_mut().filter(|(it, _)| is_affected(**it)) {
+            supervisor.stop();
             self.events.extend(daemon.origin().map(Event::DaemonExited));
         }
         if is_affected(Daemon::Zebra) && self.fpm.close() {
@@ -207,7 +242,7 @@ impl Stack {
         (self.observing, self.observation) = Default::default();
     }
 
-    async fn reconcile(&mut self, desired: DesiredState) {
+    async fn reconcile(&mut self, desired: Arc<DesiredState>) {
         self.reap_exited();
         let is_wanted = |daemon: &Daemon| desired.plan.configs.contains_key(daemon);
         let unwanted: Vec<_> = self
@@ -218,6 +253,7 @@ impl Stack {
             .collect();
         shut_down_protocols(&self.home, &unwanted, self.clock).await;
         self.daemons.retain(|daemon, _| is_wanted(daemon));
+        self.configs.retain(|daemon, _| is_wanted(daemon));
         self.restarts.retain(|daemon, _| is_wanted(daemon));
         self.punt_interfaces
             .set_loopbacks(&desired.plan.loopbacks)
@@ -260,11 +296,8 @@ impl Stack {
     }
 
     async fn start_if_due(&mut self, daemon: Daemon, plan: &Plan) {
-        let is_due = self
-            .daemons
-            .entry(daemon)
-            .or_default()
-            .is_due(self.clock.now());
+        let new = || Supervisor::new(daemon.to_string(), POLICY, self.clock);
+        let is_due = self.daemons.entry(daemon).or_insert_with(new).is_due();
         if is_due
             && let Some(links) = plan.restart_links.get(&daemon)
             && self.restarts.get(&daemon).is_none_or(Restart::is_used)
@@ -279,10 +312,10 @@ impl Stack {
             .range(..daemon)
             .filter(|(it, _)| it.is_essential());
         if is_due
-            && earlier.all(|(it, supervised)| {
-                supervised.state.running.is_some() && self.home.join(it.socket()).exists()
+            && earlier.all(|(it, supervisor)| {
+                supervisor.state().running.is_some() && self.home.join(it.socket()).exists()
             })
-            && let Some((supervised, text)) =
+            && let Some((supervisor, config)) =
                 self.daemons.get_mut(&daemon).zip(plan.configs.get(&daemon))
         {
             if let Some(restart) = self.restarts.get_mut(&daemon)
@@ -291,25 +324,24 @@ impl Stack {
                 return;
             }
             let _may_be_absent = std::fs::remove_file(self.home.join(daemon.socket()));
-            let place = (&self.namespace, self.programs.as_path());
+            let (program, user) = (self.programs.join(daemon.to_string()), self.user);
+            let text = lines(config).join("\n") + "\n";
             let has_mgmtd = plan.configs.contains_key(&Daemon::Mgmt);
-            supervised
-                .start(place, (daemon, text), has_mgmtd, self.clock)
-                .await;
+            let command = move || daemon::command(daemon, &program, &text, user, has_mgmtd);
+            supervisor.start(&self.namespace, command).await;
+            self.configs.insert(daemon, config.clone());
         }
     }
 
     /// Sends configuration changes to a running daemon, so that its sessions stay up.
     async fn reconfigure(&mut self, daemon: Daemon, plan: &Plan) -> Result<(), VtyError> {
-        let Some((supervised, new)) = self.daemons.get_mut(&daemon).zip(plan.configs.get(&daemon))
+        let running = self.daemons.get(&daemon).and_then(|it| it.state().running);
+        let configs = self.configs.get_mut(&daemon).zip(plan.configs.get(&daemon));
+        let Some(((_, since), (old, new))) = running.zip(configs.filter(|(old, new)| old != new))
         else {
             return Ok(());
         };
-        let running = supervised.state.running;
-        let is_young = running.is_some_and(|(_, since)| self.clock.now() < since + STARTUP_TIMEOUT);
-        let Some(old) = supervised.config_mut().filter(|old| *old != new) else {
-            return Ok(());
-        };
+        let is_young = self.clock.now() < since + STARTUP_TIMEOUT;
         // mgmtd's stanzas are independent, and it validates the whole configuration after each line.
         let changes = if daemon == Daemon::Mgmt {
             difference(old, new)
@@ -330,7 +362,7 @@ impl Stack {
         let daemons = self.daemons.iter();
         Status {
             daemons: daemons
-                .map(|(daemon, it)| (*daemon, it.state.clone()))
+                .map(|(daemon, it)| (*daemon, it.state().clone()))
                 .collect(),
             observation: self.observation.clone(),
             restarting: self
@@ -340,4 +372,17 @@ impl Stack {
                 .collect(),
         }
     }
+}
+
+/// Waits until one of `daemons` has exited. Cancel safe.
+async fn first_exit(daemons: &mut BTreeMap<Daemon, Supervisor>) {
+    let mut exits: Vec<_> = daemons
+        .values_mut()
+        .map(|it| Box::pin(it.exited()))
+        .collect();
+    std::future::poll_fn(|context| {
+        let mut polls = exits.iter_mut().map(|it| it.as_mut().poll(context));
+        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await;
 }

@@ -30,7 +30,7 @@ pub struct PimState {
 }
 
 /// The state of the running pimd, plus the stale state from before its restart that it has not confirmed yet.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct HeldState {
     pub(crate) fresh: PimState,
     pub(crate) stale: PimState,

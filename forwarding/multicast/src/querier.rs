@@ -53,7 +53,7 @@ struct OtherQuerier {
 }
 
 /// The memberships and timers of a downstream interface.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Querier {
     /// The memberships.
     pub members: BTreeMap<Channel, Member>,
@@ -152,6 +152,15 @@ impl Querier {
         let before = self.members.len();
         self.members.retain(|_, it| now < it.expires);
         self.members.len() != before
+    }
+
+    /// The next expiry or, on an active interface, query.
+    pub(crate) fn next_deadline(&self, is_active: bool) -> Option<Instant> {
+        let general = is_active.then_some(self.next_query);
+        let own = self.other.map(|it| it.expires).or(general);
+        let members = self.members.values();
+        let timers = members.flat_map(|it| [Some(it.expires), it.next_query.filter(|_| is_active)]);
+        timers.flatten().chain(own).min()
     }
 
     /// The queries that are due.

@@ -21,14 +21,14 @@ const RECORDS_PER_REPORT: usize = 32;
 /// Limits the burst of one poll.
 const RECORDS_PER_POLL: usize = 64;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Pending {
     due: Instant,
     /// The state-change records left to send. At 0, one current-state record is sent.
     changes: u8,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Reporter {
     joined: BTreeSet<Channel>,
     pending: BTreeMap<Channel, Pending>,
@@ -78,6 +78,11 @@ impl Reporter {
                 .entry(*channel)
                 .or_insert(Pending { due, changes: 0 });
         }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let refresh = (!self.joined.is_empty()).then_some(self.next_refresh);
+        self.pending.values().map(|it| it.due).chain(refresh).min()
     }
 
     /// The reports that are due.

@@ -42,7 +42,7 @@ pub struct Snapshot {
 }
 
 /// The multicast state of a node.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Router {
     plan: Arc<Plan>,
     queriers: BTreeMap<Link, Querier>,
@@ -259,7 +259,24 @@ impl Router {
         }
     }
 
-    /// Runs the timers. Each call sends a bounded number of frames, so call it every few tens of milliseconds.
+    /// When [`Router::poll`] next has work, if no input arrives after its last call.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let queriers = self.queriers.iter();
+        let queriers = queriers.map(|(link, it)| it.next_deadline(self.is_active(*link)));
+        let can_report = |link: &Link| {
+            self.is_active(*link) && self.plan.links.get(link).and_then(on_link_sender).is_some()
+        };
+        let to_pimd = self
+            .pimd_reporters
+            .iter()
+            .filter(|(link, _)| can_report(link));
+        let upstreams = self.upstreams.values().map(|(_, it)| it);
+        let reporters = upstreams.chain(to_pimd.map(|(_, it)| it));
+        let timers = queriers.chain(reporters.map(Reporter::next_deadline));
+        timers.flatten().chain(self.pim.deadline).min()
+    }
+
+    /// Applies the inputs and runs the timers. Each call sends a bounded number of frames, and leaves the others due.
     pub fn poll(&mut self, now: Instant) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.is_changed |= self.pim.sweep(now);
@@ -353,6 +370,11 @@ impl Router {
             reporter.update(&querier.members.keys().map(widened).collect(), now);
             self.pimd_reporters.insert(*link, reporter);
         }
+    }
+
+    /// The current plan.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
     }
 
     /// The current table.

@@ -110,10 +110,11 @@ impl Node {
         self.router.receive(LAN, host(from), &message, self.now)
     }
 
-    /// Returns the number of queries and the types of the records that were sent.
+    /// Polls at once, and then only at the deadlines. Returns the number of queries and the types of the records that were sent.
     fn run(&mut self, seconds: u32) -> (usize, Vec<RecordKind>) {
         let (mut queries, mut kinds) = (0, Vec::new());
-        for _ in 0..seconds * 10 {
+        let end = self.now + Duration::from_secs(seconds.into());
+        while self.now < end {
             for output in self.router.poll(self.now) {
                 if let Output::Send(_, frame) | Output::ToPimd(_, frame) = output
                     && let wire::Frame::Ip(ip) = wire::packet::parse(&frame).unwrap()
@@ -124,7 +125,8 @@ impl Node {
                     }
                 }
             }
-            self.now += Duration::from_millis(100);
+            let deadline = self.router.next_deadline().unwrap_or(end);
+            self.now = deadline.max(self.now + Duration::from_millis(100)).min(end);
         }
         (queries, kinds)
     }
@@ -135,6 +137,20 @@ impl Node {
             .table()
             .lookup(SOURCE, GROUP)
             .is_some_and(|it| it.egress.contains(&LAN))
+    }
+}
+
+#[test]
+fn an_idle_router_waits_for_its_next_query_and_a_standby_for_nothing() {
+    let query = Instant::START + Duration::from_secs(125) / 4;
+    for (plan, is_active, deadline) in [
+        (proxy(), true, Some(query)),
+        (proxy(), false, None),
+        (Plan::default(), true, None),
+    ] {
+        let mut node = Node::new(plan, is_active);
+        node.run(1);
+        assert_eq!(node.router.next_deadline(), deadline);
     }
 }
 

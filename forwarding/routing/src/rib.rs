@@ -102,7 +102,7 @@ impl Rib {
             }
             Event::Inherited(routes) => self.inherit(&routes),
             Event::Connected(devices) => {
-                self.mark_all_stale(Some(SelectedRoutes::new(devices)), now)
+                self.mark_all_stale(Some(SelectedRoutes::new(devices)), now);
             }
             Event::Disconnected => self.mark_all_stale(None, now),
             Event::FpmMessages(messages, unix_s) => self.apply_messages(messages, unix_s, now),

@@ -120,6 +120,14 @@ impl TimerWheel {
         None
     }
 
+    /// When the next timer is due; `None` if there is none within `horizon` of the last [`TimerWheel::next_due`].
+    pub(crate) fn next_timer(&self, horizon: Duration) -> Option<Instant> {
+        let mut ticks = self.cursor..=self.cursor + ticks_up(horizon);
+        let is_used = |tick: &u64| self.heads.get(bucket_of(*tick) as usize) != Some(&NONE);
+        let tick = self.running.then(|| ticks.find(is_used))??;
+        Some(self.origin + Duration::from_nanos(tick.saturating_mul(TICK_NANOS)))
+    }
+
     fn tick_of(&self, now: Instant) -> u64 {
         now.saturating_since(self.origin)
             .as_nanos()

@@ -1,89 +1,90 @@
 //! A hash index from key to table slot that does not store the key.
 //!
-//! It uses open addressing with linear probing, and is sized for the table's limit, so it rehashes only when a commit
-//! raises that. An entry has 8 bytes: the slot, and 32 bits of the hash, which avoid nearly all needless key
-//! comparisons.
+//! It uses open addressing with linear probing. An entry has 8 bytes: the slot, and 32 bits of the hash, which avoid
+//! nearly all needless key comparisons. The index is split into stripes that grow separately, so it uses memory only for
+//! its entries, and an insertion rehashes at most one stripe: about 5,000 entries at a million sessions.
 
-/// The number of entries in 4 KiB, the smallest page size.
-const ENTRIES_PER_PAGE: usize = 4096 / size_of::<u64>();
+/// The number of stripes. The lowest byte of a hash selects one.
+const STRIPES: usize = 256;
+/// The initial number of entries per stripe.
+const MIN_STRIPE_LEN: usize = 16;
 
-/// A hash index of fixed size. The caller keeps the keys and compares them.
+/// A hash index that grows with its content, and never shrinks. The caller keeps the keys and compares them.
 #[derive(Debug)]
-pub(crate) struct Index {
-    /// Each entry is `tag << 32 | slot + 1`, or zero if empty. Zeroed pages use no memory until they are written.
-    entries: Vec<u64>,
+pub(crate) struct Index(Box<[Stripe; STRIPES]>);
+
+#[derive(Debug)]
+struct Stripe {
+    /// Each entry is `tag << 32 | slot + 1`, or zero if empty.
+    entries: Box<[u64]>,
     mask: u32,
+    used: u32,
 }
 
+#[expect(
+    clippy::indexing_slicing,
+    reason = "there is a stripe for every byte value"
+)]
 impl Index {
-    /// Creates an index for up to `limit` entries, with a load factor of at most two thirds.
-    pub(crate) fn new(limit: usize) -> Self {
-        let size = Self::size(limit);
-        Self {
-            entries: vec![0; size],
-            mask: u32::try_from(size - 1).unwrap_or(u32::MAX),
-        }
-    }
-
-    /// Grows the index to hold `limit` entries. It never shrinks.
-    pub(crate) fn reserve(&mut self, limit: usize) {
-        if Self::size(limit) <= self.entries.len() {
-            return;
-        }
-        for entry in core::mem::replace(self, Self::new(limit)).entries {
-            if let Some(place) = slot_of_entry(entry) {
-                // An entry's upper half equals that of its hash, so it can stand in for the hash.
-                self.insert(entry, place);
-            }
-        }
-    }
-
-    fn size(limit: usize) -> usize {
-        (limit.saturating_mul(3) / 2)
-            .clamp(16, 1 << 31)
-            .next_power_of_two()
-    }
-
-    /// The memory size of an index for up to `limit` entries.
-    pub(crate) fn bytes(limit: usize) -> usize {
-        Self::size(limit) * size_of::<u64>()
-    }
-
-    /// Touches every page now. Entries are scattered, so the first few thousand inserts would otherwise each cause a
-    /// page fault while packets wait.
-    pub(crate) fn prefault(&mut self) {
-        for entry in self.entries.iter_mut().step_by(ENTRIES_PER_PAGE) {
-            // A write is needed, because a read would only map the shared zero page.
-            *entry = core::hint::black_box(*entry);
-        }
+    pub(crate) fn new() -> Self {
+        Self(Box::new(core::array::from_fn(|_| {
+            Stripe::new(MIN_STRIPE_LEN)
+        })))
     }
 
     /// Loads the first entry that a search for `hash` reads into the CPU cache. Nothing depends on the value, so
     /// consecutive calls overlap their memory latency.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u64) {
-        core::hint::black_box(self.at(tag(hash) & self.mask));
+        let stripe = &self.0[stripe_of(hash)];
+        core::hint::black_box(stripe.at(tag(hash) & stripe.mask));
     }
 
     /// The slot stored under `hash` for which `matches` is true.
     #[inline]
     pub(crate) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
-        self.position(hash, matches).map(|(_, place)| place)
+        let found = self.0[stripe_of(hash)].position(hash, matches);
+        found.map(|(_, place)| place)
     }
 
-    /// Adds an entry. The caller must ensure that the key is absent and the limit is not exceeded.
+    /// Adds an entry. The caller must ensure that the key is absent.
     pub(crate) fn insert(&mut self, hash: u64, place: u32) {
-        let tag = tag(hash);
-        let mut at = tag & self.mask;
+        let stripe = &mut self.0[stripe_of(hash)];
+        // The load factor stays below 5/8.
+        if stripe.used >= (stripe.mask + 1) / 8 * 5 {
+            let old = core::mem::replace(stripe, Stripe::new(2 * stripe.entries.len()));
+            let entries = old.entries.into_iter().filter(|it| *it != 0);
+            entries.for_each(|it| stripe.insert(it));
+        }
+        stripe.insert(entry(tag(hash), place));
+    }
+
+    /// Removes the entry for the slot `place`.
+    pub(crate) fn remove(&mut self, hash: u64, place: u32) {
+        self.0[stripe_of(hash)].remove(hash, place);
+    }
+}
+
+impl Stripe {
+    fn new(len: usize) -> Self {
+        Self {
+            entries: vec![0; len].into(),
+            mask: u32::try_from(len - 1).unwrap_or(u32::MAX),
+            used: 0,
+        }
+    }
+
+    fn insert(&mut self, entry: u64) {
+        let mut at = home(entry) & self.mask;
         // The load factor leaves empty entries, so this terminates.
         while self.at(at) != 0 {
             at = (at + 1) & self.mask;
         }
-        self.set(at, entry(tag, place));
+        self.set(at, entry);
+        self.used += 1;
     }
 
-    /// Removes the entry for `slot`.
-    pub(crate) fn remove(&mut self, hash: u64, place: u32) {
+    fn remove(&mut self, hash: u64, place: u32) {
         let Some((mut hole, _)) = self.position(hash, |found| found == place) else {
             return;
         };
@@ -103,6 +104,7 @@ impl Index {
             }
         }
         self.set(hole, 0);
+        self.used -= 1;
     }
 
     #[inline]
@@ -136,6 +138,10 @@ impl Index {
     }
 }
 
+const fn stripe_of(hash: u64) -> usize {
+    (hash & 0xff) as usize
+}
+
 const fn tag(hash: u64) -> u32 {
     (hash >> 32) as u32
 }
@@ -164,16 +170,16 @@ mod tests {
 
     use super::*;
 
-    /// A hash with few distinct tags, so that probes are long, wrap around and meet equal tags.
+    /// A hash with few distinct stripes and tags, so that probes are long, wrap around and meet equal tags.
     fn hash_of(key: u8) -> u64 {
         let clustered = u32::from(key % 5).wrapping_sub(2);
-        u64::from(clustered) << 32 | u64::from(key)
+        u64::from(clustered) << 32 | u64::from(key % 2)
     }
 
     proptest! {
         #[test]
         fn index_matches_a_hash_map(steps: Vec<(bool, u8)>) {
-            let mut index = Index::new(256);
+            let mut index = Index::new();
             let mut model = HashMap::new();
             for (insert, key) in steps {
                 let place = u32::from(key);
@@ -194,14 +200,21 @@ mod tests {
     }
 
     #[test]
-    fn index_holds_as_many_entries_as_its_limit() {
-        let mut index = Index::new(100);
-        for place in 0..100 {
-            index.insert(u64::from(place) << 32, place);
+    fn index_keeps_its_entries_and_grows_in_proportion_to_them() {
+        let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
+        let size = |index: &Index| index.0.iter().map(|it| it.entries.len()).sum::<usize>();
+        let mut index = Index::new();
+        assert_eq!(size(&index), STRIPES * MIN_STRIPE_LEN);
+        (0..100_000).for_each(|place| index.insert(hasher.hash_one(place), place));
+        let find = |place: u32| index.find(hasher.hash_one(place), |found| found == place);
+        assert!((0..100_000).all(|place| find(place) == Some(place)));
+        assert_eq!(find(100_000), None);
+        let full = size(&index);
+        assert!((160_000..320_000).contains(&full), "{full}");
+        for place in 0..100_000 {
+            index.remove(hasher.hash_one(place), place);
+            index.insert(hasher.hash_one(place), place);
         }
-        assert!((0..100).all(|place| {
-            index.find(u64::from(place) << 32, |found| found == place) == Some(place)
-        }));
-        assert_eq!(index.find(5 << 32, |_| false), None);
+        assert_eq!(size(&index), full);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! One thread owns a table. On standby it only installs replicated changes ([`SessionTable::install`]).
 //! [`SessionTable::activate`] makes it active without touching any session. Nothing here allocates for a packet of a
-//! known session, and nothing moves or rehashes while the table grows.
+//! known session, and no session moves while the table grows.
 //!
 //! ```text
 //!  key ──► keys: Index ──► slot, direction ──► sessions: Slab<Session>
@@ -128,8 +128,8 @@ impl SessionTable {
         let limit = max_sessions.min(MAX_SESSIONS);
         Self {
             sessions: Slab::new(),
-            keys: Index::new(limit * 2),
-            ids: Index::new(limit),
+            keys: Index::new(),
+            ids: Index::new(),
             wheel: TimerWheel::new(),
             changes: ChangeQueue::new(limit),
             tombstones: Tombstones::new(hasher.clone()),
@@ -276,12 +276,9 @@ impl SessionTable {
         &self.limits
     }
 
-    /// Applies new limits without ending any session. A larger size may rebuild the indexes, which pauses this table's
-    /// packets.
+    /// Applies new limits without ending any session.
     pub fn set_limits(&mut self, limits: SessionLimits) {
         let max_sessions = limits.max_sessions.min(MAX_SESSIONS);
-        self.keys.reserve(max_sessions * 2);
-        self.ids.reserve(max_sessions);
         self.changes.reserve(max_sessions);
         self.limits = SessionLimits {
             max_sessions,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use runtime::MailboxSender;
+use runtime::{MailboxSender, watch};
 use tokio::sync::{Mutex, RwLock};
 use types::{DropReason, Giid, GroupGates, Instant};
 
@@ -28,6 +28,8 @@ pub(crate) struct Context {
     pub(crate) gates: GroupGates,
     pub(crate) devices: Box<dyn Devices>,
     pub(crate) running_plan: ArcSwap<RunningPlan>,
+    /// Signals each change of `running_plan`.
+    pub(crate) topology_changes: watch::Sender<()>,
     /// Serializes reconfigurations. It is a tokio mutex because it is held across awaits.
     pub(crate) reconfiguring: Mutex<()>,
     /// Held for reading while sending session commands to workers, and for writing while moving sessions between
@@ -36,6 +38,13 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Wakes all workers, so that they load the current routes and roles.
+    pub(crate) fn wake_workers(&self) {
+        for worker in &self.pool.load().workers {
+            worker.inbox.waker.wake();
+        }
+    }
+
     /// Queues a frame for the first session processor as if it came from `interface`, bypassing that interface's port.
     pub(crate) fn inject(
         &self,

@@ -72,8 +72,9 @@ impl FabricHandle<'_> {
         self.recheck_links();
     }
 
-    /// Wakes the fabric thread after a link or role change, ahead of its next poll.
+    /// Wakes the fabric thread and the session processors after a link or role change.
     pub fn recheck_links(self) {
+        self.0.wake_workers();
         if let Some(channel) = self.0.shared.fabric.channel.get() {
             channel.needs_recheck.store(true, Ordering::Release);
             channel.agent.wake();

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::HashMap;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use runtime::Shutdown;
 use types::{DropReason, ForwardingState, Giid, Instant, PerGroup, VlanId};
 use wire::fabric::{LinkSharing, Message, OFFLOAD_LEN, RelayReason, ReplayWindow};
@@ -28,8 +27,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The polling interval while this node drains after releasing the role, since it needs its own links right afterwards.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The longest that the thread sleeps, which bounds the time to notice a shutdown.
-const MAX_WAIT: Duration = Duration::from_millis(100);
 /// Maximum number of messages read from one HA link before the next link is served.
 const BATCH: usize = 64;
 /// The polls, counted from the first use of the peer's link, at which the virtual addresses are announced on it.
@@ -88,6 +85,11 @@ impl FabricAgent {
         let Some(channel) = shared.fabric.channel.get() else {
             return;
         };
+        let serve = || self.serve(channel, shutdown);
+        channel.agent.wake_on_shutdown(shutdown, serve);
+    }
+
+    fn serve(&mut self, channel: &PeerChannel, shutdown: &Shutdown) {
         let mut buffer = vec![0; 1 << 16];
         while !shutdown.is_requested() {
             let now = self.now();
@@ -123,19 +125,9 @@ impl FabricAgent {
 
     fn wait(&self, channel: &PeerChannel) {
         let rest = self.next_poll_at.saturating_since(self.now());
-        let timeout = rest.min(MAX_WAIT).as_millis() + 1;
-        let timeout = u16::try_from(timeout).unwrap_or(u16::MAX);
         let sockets = channel.links.iter().map(|link| link.socket.as_fd());
-        let mut polled: Vec<_> = core::iter::once(channel.agent.as_fd())
-            .chain(sockets)
-            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
-            .collect();
-        channel.agent.prepare_to_sleep();
-        if !channel.needs_recheck.load(Ordering::Acquire) {
-            // An interrupted `poll` only shortens the wait, and any other error also shows on the sockets.
-            let _ready = poll(&mut polled, PollTimeout::from(timeout));
-        }
-        channel.agent.mark_awake();
+        let has_work = || channel.needs_recheck.load(Ordering::Acquire);
+        channel.agent.sleep(sockets, rest, has_work);
     }
 
     /// Counts frames dropped by the fabric thread in the first session processor's drop counters.

@@ -142,6 +142,21 @@ impl FlowsHandle<'_> {
         }
     }
 
+    /// Waits until one of the current workers has a record. Cancel safe.
+    pub async fn wait_for_records(self) {
+        let poll = |task: &mut std::task::Context<'_>| {
+            for counters in self.0.pool.load().counters() {
+                let queue = &mut counters.flow_log.lock().queue;
+                if !queue.records.is_empty() {
+                    return std::task::Poll::Ready(());
+                }
+                queue.waker = Some(task.waker().clone());
+            }
+            std::task::Poll::Pending
+        };
+        std::future::poll_fn(poll).await;
+    }
+
     /// Records that the workers could not queue.
     pub fn record_losses(self) -> RecordLosses {
         let mut total = RecordLosses::default();

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use runtime::watch;
+
 use crate::control::context::Context;
 use crate::control::fabric::FabricHandle;
 use crate::control::flows::FlowsHandle;
@@ -74,6 +76,11 @@ impl Handle {
     /// Applies configuration and device changes.
     pub fn config(&self) -> ConfigHandle<'_> {
         ConfigHandle(&self.0)
+    }
+
+    /// Signals each change of the running plan or its devices.
+    pub fn topology_changes(&self) -> watch::Receiver<()> {
+        self.0.topology_changes.subscribe()
     }
 
     /// Receives and sends the packets of local services.

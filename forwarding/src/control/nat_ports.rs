@@ -51,11 +51,6 @@ impl NatPortsHandle<'_> {
         self.0.shared.nat.lock().is_low_on_ports(address)
     }
 
-    /// The number of free ports of a source NAT address, in the protocol that has the fewest.
-    pub fn free_ports(self, address: IpAddr) -> u32 {
-        self.0.shared.nat.lock().free_ports(address)
-    }
-
     /// The number of ports in use for each source NAT address, in the protocol that uses the most.
     pub fn in_use(self) -> Vec<(IpAddr, u32)> {
         self.0.shared.nat.lock().max_usage_per_address().collect()

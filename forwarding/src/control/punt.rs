@@ -11,6 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use runtime::mailbox::mailbox;
+use runtime::watch;
 use types::{DropReason, Giid};
 use wire::Frame;
 use wire::packet::parse;
@@ -54,6 +55,11 @@ impl PuntHandle {
     /// The running plan, with the devices' MAC addresses and MTUs.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.0.running_plan.load().topology)
+    }
+
+    /// Signals each change of the running plan or its devices.
+    pub fn topology_changes(&self) -> watch::Receiver<()> {
+        self.0.topology_changes.subscribe()
     }
 
     /// Whether `interface` is unshared, or this node is active on it.

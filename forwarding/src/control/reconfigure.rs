@@ -101,6 +101,7 @@ impl ConfigHandle<'_> {
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
         prepared.log_changes(&topology.plan, Some(&old));
         inner.running_plan.store(Arc::new(next));
+        inner.topology_changes.send(());
         if wanted != running {
             Resharder(inner).reshard(wanted).await?;
         }

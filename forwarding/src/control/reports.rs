@@ -27,19 +27,6 @@ pub enum InterfaceRole {
     ServingPeer,
 }
 
-impl InterfaceRole {
-    /// The role's name in operator output.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unshared => "unshared",
-            Self::Active => "active",
-            Self::ViaPeer => "borrowed",
-            Self::Standby => "standby",
-            Self::ServingPeer => "lent",
-        }
-    }
-}
-
 /// A row of `show interfaces`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct InterfaceStatus {

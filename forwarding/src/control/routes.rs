@@ -18,9 +18,7 @@ impl RoutesHandle<'_> {
     /// until it has the last reference, so that no session processor has to free it.
     pub fn publish(self, routing: Routing) -> Arc<Routing> {
         let before = self.0.shared.routing.swap(Arc::new(routing));
-        for worker in &self.0.pool.load().workers {
-            worker.inbox.waker.wake();
-        }
+        self.0.wake_workers();
         before
     }
 

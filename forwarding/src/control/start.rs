@@ -69,12 +69,8 @@ pub fn start_on(
     let live = initial_running_plan(&topology, found);
     let found = &live.prepared.devices;
     let shared = Arc::new(new_shared(&topology));
-    shared.set_fast_path(start_fast_path(
-        &topology,
-        found,
-        (&gates, &shared.fabric),
-        clock,
-    ));
+    let fast_path = start_fast_path(&topology, found, (&gates, &shared.fabric), clock);
+    shared.set_fast_path(fast_path);
     let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGE_QUEUE_CAPACITY);
     let factory = WorkerFactory {
         shared: Arc::clone(&shared),
@@ -103,7 +99,7 @@ pub fn start_on(
         "session-processors",
         threads.run(wanted, subsystem.shutdown()),
     );
-    if let Some(monitor) = XdpMonitor::new(&shared).map_err(StartError::Thread)? {
+    if let Some(monitor) = XdpMonitor::new(&shared, clock) {
         subsystem
             .spawn_thread("fast-path", move |shutdown| monitor.run(&shutdown))
             .map_err(StartError::Thread)?;
@@ -119,6 +115,7 @@ pub fn start_on(
         gates,
         devices,
         running_plan: ArcSwap::from_pointee(live),
+        topology_changes: runtime::watch::Sender::new(()),
         reconfiguring: Mutex::new(()),
         reshard_lock: RwLock::new(()),
     })))

@@ -99,6 +99,11 @@ impl StatusHandle<'_> {
         self.0.shared.address_conflicts.lock().all()
     }
 
+    /// Signals the first address conflict after a pause.
+    pub fn address_conflict_changes(self) -> runtime::watch::Receiver<()> {
+        self.0.shared.address_conflicts.lock().subscribe()
+    }
+
     /// A snapshot of the SVR peer paths.
     pub fn peers(self) -> Arc<Peers> {
         self.0.shared.peers.load_full()

@@ -131,7 +131,7 @@ impl WorkerFactory {
                 now: self.clock.now(),
                 first_forwarded: FirstForwarded::default(),
                 datagram: Vec::new(),
-                installer: FlowInstaller::new(&self.shared)?,
+                installer: FlowInstaller::new(&self.shared),
             },
             batch: RxBatch::default(),
             commands: mailbox,

@@ -1,19 +1,17 @@
-//! Refreshes the fast path's device state and sweeps stale flows once a second. It has its own thread because
-//! these system calls can block.
+//! Refreshes the fast path's device state and sweeps stale flows once a second. On request, it enlarges the flow maps and
+//! closes retired ports. It has its own thread because these system calls can block.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
-use runtime::Shutdown;
+use runtime::{Clock, Shutdown};
 use xdp::Flows;
 
+use crate::fast_path::FastPath;
 use crate::model::error::error_chain;
 use crate::state::shared::Shared;
 
-/// The interval between shutdown checks. Device state is polled every `TICKS_PER_POLL` ticks.
-const TICK: Duration = Duration::from_millis(100);
-const TICKS_PER_POLL: usize = 10;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The polls after a configuration change at which stale flows are swept; twice, because a worker may have been
 /// offloading a flow during the change. The final sweep removes all stale flows that no session has evicted by then.
 const EARLY_SWEEP_POLLS: [u8; 2] = [1, 2];
@@ -22,43 +20,60 @@ const FINAL_SWEEP_POLL: u8 = 120;
 /// The state of the `fast-path` thread.
 pub(crate) struct XdpMonitor {
     shared: Arc<Shared>,
+    clock: Clock,
     flows: Flows,
+    /// Whether the last attempt to enlarge the maps failed, so that the error is logged only once.
+    has_failed_to_grow: bool,
     /// The current flow generation, and the number of polls since it started.
     generation_age: (u16, u8),
 }
 
 impl XdpMonitor {
     /// Creates the monitor; `None` if there is no fast path.
-    pub(crate) fn new(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
-        let flows = shared
-            .fast_path()
-            .map(crate::fast_path::FastPath::flows)
-            .transpose()?;
-        Ok(flows.map(|flows| Self {
+    pub(crate) fn new(shared: &Arc<Shared>, clock: Clock) -> Option<Self> {
+        Some(Self {
+            flows: shared.fast_path()?.flows(),
             shared: Arc::clone(shared),
-            flows,
+            clock,
+            has_failed_to_grow: false,
             generation_age: (0, FINAL_SWEEP_POLL),
-        }))
+        })
     }
 
-    /// Polls once a second until the subsystem stops.
+    /// Runs until the subsystem stops.
     pub(crate) fn run(mut self, shutdown: &Shutdown) {
-        loop {
-            for _ in 0..TICKS_PER_POLL {
-                if shutdown.is_requested() {
-                    return;
-                }
-                thread::sleep(TICK);
-                self.shared.close_retired();
-            }
-            self.poll();
-        }
-    }
-
-    fn poll(&mut self) {
-        let Some(fast_path) = self.shared.fast_path() else {
+        let shared = Arc::clone(&self.shared);
+        let Some(fast_path) = shared.fast_path() else {
             return;
         };
+        let mut poll_at = self.clock.now() + POLL_INTERVAL;
+        fast_path.monitor.wake_on_shutdown(shutdown, || {
+            while !shutdown.is_requested() {
+                let capacity = fast_path.wanted_capacity();
+                self.grow(capacity);
+                let retired = std::mem::take(&mut *shared.retired_ports.lock());
+                drop(retired);
+                if self.clock.now() >= poll_at {
+                    self.poll(fast_path);
+                    poll_at = self.clock.now() + POLL_INTERVAL;
+                }
+                fast_path.monitor.sleep([], self.clock.until(poll_at), || {
+                    fast_path.wanted_capacity() != capacity
+                        || !shared.retired_ports.lock().is_empty()
+                });
+            }
+        });
+    }
+
+    fn grow(&mut self, capacity: u32) {
+        let result = self.flows.grow(capacity);
+        if let (Err(error), false) = (&result, self.has_failed_to_grow) {
+            tracing::warn!(%error, capacity, "cannot enlarge the fast path's flow maps; retrying");
+        }
+        self.has_failed_to_grow = result.is_err();
+    }
+
+    fn poll(&mut self, fast_path: &FastPath) {
         fast_path.repair(&self.shared.fabric);
         fast_path.refresh(&self.shared.neighbors.load(), &self.shared.fabric);
         let generation = fast_path.generation();

@@ -15,7 +15,6 @@ mod level;
 mod next_hops;
 mod receive_mode;
 
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +30,7 @@ use xdp::{Control, DevicePlace, Flow, Flows, Groups, LoadError, Mode, Program, T
 use crate::fabric::{Fabric, LinkUsage};
 use crate::io::device::Device;
 use crate::io::port::Port;
+use crate::io::waker::Waker;
 use crate::model::error::error_chain;
 use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{NeighborKey, NeighborMap};
@@ -40,6 +40,10 @@ use receive_mode::ReceiveModes;
 
 /// Each session has one flow per direction.
 const FLOWS_PER_SESSION: usize = 2;
+/// The flow maps start with capacity for at most this many sessions, and grow to `max-sessions` when half of them exist.
+const INITIAL_SESSIONS: usize = 1 << 15;
+/// The maps have room for at least this many sessions, because outdated flows stay until they are swept.
+const MIN_SESSIONS: usize = 1 << 11;
 
 /// The forwarding decision for one direction of a session, to be offloaded to the kernel.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -81,6 +85,10 @@ pub(crate) struct FastPath {
     receive_modes: ReceiveModes,
     /// `attachments` has changed since the next hops were written.
     is_outdated: AtomicBool,
+    /// The number of sessions has reached half of [`INITIAL_SESSIONS`].
+    needs_full_capacity: AtomicBool,
+    /// Wakes the `fast-path` thread.
+    pub(crate) monitor: Waker,
 }
 
 impl FastPath {
@@ -91,14 +99,7 @@ impl FastPath {
         (gates, fabric): (&GroupGates, &Fabric),
         clock: Clock,
     ) -> Result<Self, LoadError> {
-        // The maps cannot grow, so they leave room for a commit that raises a small limit.
-        let flows = topology
-            .plan
-            .limits
-            .max_sessions
-            .max(1 << 20)
-            .saturating_mul(FLOWS_PER_SESSION);
-        let flows = u32::try_from(flows).unwrap_or(u32::MAX).max(1);
+        let flows = flow_capacity(topology, false);
         let (program, control, next_hops) = Program::load(flows).inspect_err(|error| {
             if let LoadError::Rejected { log } = error {
                 tracing::debug!(log, "BPF verifier output");
@@ -116,6 +117,8 @@ impl FastPath {
             attachments: ArcSwap::default(),
             receive_modes: ReceiveModes::default(),
             is_outdated: AtomicBool::new(false),
+            needs_full_capacity: AtomicBool::new(false),
+            monitor: Waker::new().map_err(LoadError::Share)?,
         };
         fast_path.attach(topology, found, fabric);
         fast_path.start_generation(topology);
@@ -178,6 +181,22 @@ impl FastPath {
                 format!("packet socket: {}", error_chain(&error)),
             );
         }
+    }
+
+    /// Has the flow maps enlarged if the node's `sessions` come near their initial capacity. A standby does so too, so
+    /// that a takeover finds the maps ready.
+    pub(crate) fn expect_sessions(&self, sessions: usize) {
+        if sessions >= INITIAL_SESSIONS / 2
+            && !self.needs_full_capacity.swap(true, Ordering::Relaxed)
+        {
+            self.monitor.wake();
+        }
+    }
+
+    /// The capacity that the flow maps should have.
+    pub(crate) fn wanted_capacity(&self) -> u32 {
+        let is_full = self.needs_full_capacity.load(Ordering::Relaxed);
+        flow_capacity(&self.attached_for.lock().0, is_full)
     }
 
     /// Reattaches a TC program that another process has removed.
@@ -245,7 +264,7 @@ impl FastPath {
         places.map(|member| member.place.ifindex()).collect()
     }
 
-    pub(crate) fn flows(&self) -> io::Result<Flows> {
+    pub(crate) fn flows(&self) -> Flows {
         self.attacher.lock().program.flows()
     }
 
@@ -353,6 +372,13 @@ impl FastPath {
         let member = self.attachments.load().get(&interface).cloned();
         member.unwrap_or_else(|| Err("the fast path is not attached to the device".to_owned()))
     }
+}
+
+/// The initial or full number of flows per address family. The kernel rounds its buckets up to a power of two anyway.
+fn flow_capacity(topology: &Topology, is_full: bool) -> u32 {
+    let most = if is_full { 1 << 26 } else { INITIAL_SESSIONS };
+    let sessions = topology.plan.limits.max_sessions.clamp(MIN_SESSIONS, most);
+    u32::try_from((sessions * FLOWS_PER_SESSION).next_power_of_two()).unwrap_or(u32::MAX)
 }
 
 /// Updates how each interface can transmit, with one query per device.

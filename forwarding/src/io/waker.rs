@@ -1,17 +1,22 @@
-//! Wakes a worker that sleeps in `ppoll`.
+//! Wakes a thread that sleeps in `ppoll`.
 //!
 //! After queuing a message, the sender makes this descriptor readable. It skips the system call if
-//! the worker is awake. Sequentially consistent fences order the flag and the queues: either the
-//! worker sees the message before it sleeps, or the sender sees that it sleeps.
+//! the thread is awake. Sequentially consistent fences order the flag and the queues: either the
+//! thread sees the message before it sleeps, or the sender sees that it sleeps.
 
 use core::sync::atomic::{AtomicBool, Ordering, fence};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Wake};
+use std::time::Duration;
 
+use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
+use runtime::Shutdown;
 
-/// Wakes a sleeping worker through an eventfd. Cheap to clone; all clones wake the same worker.
+/// Wakes a sleeping thread through an eventfd. Cheap to clone; all clones wake the same thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Waker(Arc<Inner>);
 
@@ -22,7 +27,7 @@ struct Inner {
 }
 
 impl Waker {
-    /// Creates a waker, with the worker marked as awake.
+    /// Creates a waker, with the thread marked as awake.
     pub(crate) fn new() -> io::Result<Self> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         Ok(Self(Arc::new(Inner {
@@ -31,55 +36,91 @@ impl Waker {
         })))
     }
 
-    /// Wakes the worker if it is asleep. Call this after queuing the message.
+    /// Wakes the thread if it is asleep. Call this after queuing the message.
     pub(crate) fn wake(&self) {
         fence(Ordering::SeqCst);
         if self.0.asleep.load(Ordering::Relaxed) {
-            // Fails only when the count is full, and then it is readable already.
-            let _already_readable = self.0.event.write(1);
+            self.0.wake_by_ref();
         }
     }
 
-    /// Marks the worker as asleep. It must check its queues once more before it blocks.
-    pub(crate) fn prepare_to_sleep(&self) {
-        self.0.asleep.store(true, Ordering::Relaxed);
-        fence(Ordering::SeqCst);
+    /// Runs `body`. A shutdown request meanwhile ends its current or next [`Self::sleep`].
+    pub(crate) fn wake_on_shutdown(&self, shutdown: &Shutdown, body: impl FnOnce()) {
+        let (mut shutdown, waker) = (shutdown.clone(), Arc::clone(&self.0).into());
+        // The future keeps the waker registered until it is dropped.
+        let mut requested = pin!(shutdown.requested());
+        let mut context = Context::from_waker(&waker);
+        if requested.as_mut().poll(&mut context).is_ready() {
+            self.0.wake_by_ref();
+        }
+        body();
     }
 
-    /// Marks the worker as awake, and drains the eventfd.
-    pub(crate) fn mark_awake(&self) {
+    /// Blocks until the thread is woken, one of `sockets` is readable or `timeout` has passed. Returns at once if
+    /// `has_work`, which must check for the messages that were queued while the thread was awake.
+    pub(crate) fn sleep<'a>(
+        &'a self,
+        sockets: impl IntoIterator<Item = BorrowedFd<'a>>,
+        timeout: Duration,
+        has_work: impl FnOnce() -> bool,
+    ) {
+        self.0.asleep.store(true, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
+        if !has_work() {
+            let all = sockets.into_iter().chain([self.0.event.as_fd()]);
+            let mut all: Vec<_> = all.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+            // An error such as `EINTR` only shortens the sleep.
+            let _readable = ppoll(&mut all, Some(timeout.into()), None);
+        }
         self.0.asleep.store(false, Ordering::Relaxed);
         // Fails only if no wake-up was signalled.
         let _not_woken = self.0.event.read();
     }
 }
 
-impl AsFd for Waker {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.event.as_fd()
+impl Wake for Inner {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        // Fails only when the count is full, and then it is readable already.
+        let _already_readable = self.event.write(1);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+    use nix::poll::{PollTimeout, poll};
+    use runtime::Subsystem;
 
     use super::*;
 
     fn is_readable(waker: &Waker) -> bool {
-        let mut descriptors = [PollFd::new(waker.as_fd(), PollFlags::POLLIN)];
+        let mut descriptors = [PollFd::new(waker.0.event.as_fd(), PollFlags::POLLIN)];
         poll(&mut descriptors, PollTimeout::ZERO).unwrap() == 1
     }
 
     #[test]
-    fn wake_signals_the_eventfd_only_for_a_sleeping_worker() {
+    fn wake_signals_the_eventfd_only_for_a_sleeping_thread() {
         let waker = Waker::new().unwrap();
         waker.wake();
         assert!(!is_readable(&waker));
-        waker.prepare_to_sleep();
-        waker.clone().wake();
-        assert!(is_readable(&waker));
-        waker.mark_awake();
+        waker.sleep([], Duration::from_hours(1), || {
+            waker.clone().wake();
+            assert!(is_readable(&waker));
+            false
+        });
         assert!(!is_readable(&waker));
+    }
+
+    #[test]
+    fn shutdown_signals_the_eventfd_even_while_the_thread_is_awake() {
+        let (waker, subsystem) = (Waker::new().unwrap(), Subsystem::default());
+        waker.wake_on_shutdown(&subsystem.shutdown(), || {
+            assert!(!is_readable(&waker));
+            drop(subsystem);
+            assert!(is_readable(&waker));
+        });
     }
 }

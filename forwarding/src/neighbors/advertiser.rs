@@ -154,6 +154,13 @@ impl Advertiser {
         }
     }
 
+    /// When the next frame is due, or the final advertisements end.
+    pub fn next_deadline(&self, is_active: bool) -> Option<Instant> {
+        let replies = self.replies.iter().map(|(_, at)| *at);
+        let frames = replies.chain(is_active.then_some(self.next_multicast));
+        frames.chain(self.stops_at).min()
+    }
+
     /// Passes the frames that are due to `send`.
     pub fn poll(&mut self, is_active: bool, now: Instant, mut send: impl FnMut(&[u8])) {
         self.withdrawn.retain(|(_, until)| now < *until);
@@ -267,6 +274,19 @@ mod tests {
             });
         }
         sent.into_iter().unzip()
+    }
+
+    #[test]
+    fn the_deadline_is_the_next_frame_and_a_standby_has_none() {
+        let mut advertiser = Advertiser::new(plan(1));
+        assert_eq!(advertiser.next_deadline(false), None);
+        run(&mut advertiser, true, 0..1);
+        assert_eq!(advertiser.next_deadline(true), Some(at(3)));
+        advertiser.solicited(station(2), at(1));
+        assert!(advertiser.next_deadline(true).unwrap() < at(2));
+        advertiser.disable(at(1));
+        run(&mut advertiser, false, 1..2);
+        assert_eq!(advertiser.next_deadline(false), Some(at(13)));
     }
 
     #[test]

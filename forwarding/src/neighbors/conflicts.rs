@@ -1,11 +1,15 @@
 //! Records other hosts that use an address of this node (RFC 5227 §2.4, RFC 4862 §5.4).
 
 use std::net::IpAddr;
+use std::time::Duration;
 
+use runtime::watch;
 use types::{Giid, Instant, MacAddr};
 
 /// The maximum number of recorded conflicts. The least recently seen is evicted first.
 const MAX_CONFLICTS: usize = 16;
+/// Only a conflicting packet after a pause of this length is signalled, so that a flood wakes no reader.
+const SIGNAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A report that another host uses an address of this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -24,10 +28,18 @@ pub struct AddressConflict {
 
 /// The most recent address conflicts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AddressConflicts(Vec<AddressConflict>);
+pub(crate) struct AddressConflicts(Vec<AddressConflict>, watch::Sender<()>);
 
 impl AddressConflicts {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.1.subscribe()
+    }
+
     pub(crate) fn record(&mut self, claim: AddressConflict) {
+        let last_at = self.0.last().map(|last| last.last_seen_at);
+        if last_at.is_none_or(|at| claim.last_seen_at >= at + SIGNAL_PAUSE) {
+            self.1.send(());
+        }
         let key = |claim: &AddressConflict| (claim.interface, claim.ip, claim.mac);
         self.0.retain(|known| key(known) != key(&claim));
         if self.0.len() == MAX_CONFLICTS {
@@ -55,11 +67,15 @@ mod tests {
             last_seen_at: Instant::from_nanos(second),
         };
         let mut claims = AddressConflicts::default();
+        let mut signal = claims.subscribe();
         for host in 0..16 {
             claims.record(claim(host, 1));
         }
+        assert_eq!(signal.has_changed(), Ok(true));
+        signal.mark_unchanged();
         claims.record(claim(0, 2));
         claims.record(claim(99, 3));
+        assert_eq!(signal.has_changed(), Ok(false));
         let all = claims.all();
         assert_eq!(all.len(), MAX_CONFLICTS);
         assert!(!all.contains(&claim(1, 1)) && !all.contains(&claim(0, 1)));

@@ -4,41 +4,42 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::Hop;
+use types::{Hop, Instant, Prober};
 
 /// Unanswered probes after which a gateway is silent.
 const MISSES: u8 = 5;
 
-/// Probes sent to each gateway since its last reply.
+/// The state of each probed gateway.
 #[derive(Default)]
-pub(crate) struct GatewayProbes(BTreeMap<Hop, u8>);
+pub(crate) struct GatewayProbes(BTreeMap<Hop, Prober>);
 
 impl GatewayProbes {
-    pub(crate) fn answered(&mut self, gateway: Hop) {
-        if let Some(sent) = self.0.get_mut(&gateway) {
-            *sent = 0;
+    pub(crate) fn answered(&mut self, gateway: Hop, now: Instant) {
+        if let Some(prober) = self.0.get_mut(&gateway) {
+            prober.on_reply(Prober::UNNUMBERED, now);
         }
     }
 
     /// The gateways that answered the last round of probes.
     pub(crate) fn answering(&self) -> BTreeSet<Hop> {
-        self.0
-            .iter()
-            .filter(|(_, sent)| **sent == 0)
-            .map(|(hop, _)| *hop)
-            .collect()
+        let answering = self.0.iter().filter(|(_, it)| !it.is_waiting());
+        answering.map(|(hop, _)| *hop).collect()
     }
 
     /// Whether `gateway` answered its last probe.
     pub(crate) fn is_answering(&self, gateway: Hop) -> bool {
-        self.0.get(&gateway).is_none_or(|sent| *sent == 0)
+        !self.0.get(&gateway).is_some_and(Prober::is_waiting)
     }
 
     /// Records one round of probes, forgets other gateways, and returns the silent ones.
-    pub(crate) fn sent(&mut self, probed: &[Hop]) -> BTreeSet<Hop> {
-        let count = |hop: &Hop| (*hop, self.0.get(hop).map_or(1, |it| it.saturating_add(1)));
-        self.0 = probed.iter().map(count).collect();
-        let silent = self.0.iter().filter(|(_, sent)| **sent > MISSES);
+    pub(crate) fn sent(&mut self, probed: &[Hop], now: Instant) -> BTreeSet<Hop> {
+        let mut known = std::mem::take(&mut self.0);
+        for hop in probed {
+            let mut state = known.remove(hop).unwrap_or_default();
+            state.on_sent(Prober::UNNUMBERED, now);
+            self.0.entry(*hop).or_insert(state);
+        }
+        let silent = self.0.iter().filter(|(_, it)| it.stats().misses >= MISSES);
         silent.map(|(hop, _)| *hop).collect()
     }
 }

@@ -1,35 +1,25 @@
 //! Schedules the ICMP echo probes of service paths, and counts their replies.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use types::Instant;
+use types::{Instant, Prober};
 
 use crate::model::routing::{ProbeResult, ProbeTarget};
 
 /// The identifier of all probes. Source NAT allocates none below 1024.
 pub(crate) const ECHO_ID: u16 = 0x0274;
 
-/// The number of unanswered requests per target whose replies still count; the maximum of `number-of-attempts`.
-const MAX_PENDING: usize = 20;
+/// Half the time between rounds, so that a slightly early round does not skip a probe.
+const EARLY_MARGIN: Duration = Duration::from_millis(500);
 
 /// The state of each target that this node probes.
 #[derive(Default)]
 pub(crate) struct PathProbes {
-    targets: BTreeMap<ProbeTarget, Probe>,
+    targets: BTreeMap<ProbeTarget, Prober>,
     /// The last sequence number sent.
     sequence: Option<u16>,
-}
-
-#[derive(Default)]
-struct Probe {
-    result: ProbeResult,
-    /// The sequence numbers and times of the requests after the last answered one.
-    pending: VecDeque<(u16, Instant)>,
-    /// Whether a reply has arrived in this round.
-    has_reply: bool,
-    /// Rounds since the last request.
-    idle_rounds: u16,
 }
 
 impl PathProbes {
@@ -48,67 +38,39 @@ impl PathProbes {
         *sequence = sequence.wrapping_add(rand::random::<u8>().into());
         for &(target, interval_s) in targets {
             // A new target waits one round, in which its next hop is resolved.
-            let Some(mut probe) = known.remove(&target) else {
-                self.targets.insert(
-                    target,
-                    Probe {
-                        idle_rounds: u16::MAX,
-                        ..Probe::default()
-                    },
-                );
+            let Some(mut prober) = known.remove(&target) else {
+                self.targets.insert(target, Prober::default());
                 continue;
             };
-            probe.idle_rounds = probe.idle_rounds.saturating_add(1);
-            let is_waiting = !probe.pending.is_empty();
-            if !std::mem::take(&mut probe.has_reply) && is_waiting {
-                probe.result.misses = probe.result.misses.saturating_add(1);
-            }
-            if is_waiting || probe.idle_rounds >= interval_s {
+            let interval = Duration::from_secs(interval_s.into());
+            if prober.is_waiting() || prober.is_due(interval, now + EARLY_MARGIN) {
                 *sequence = sequence.wrapping_add(1);
-                if probe.pending.len() == MAX_PENDING {
-                    probe.pending.pop_front();
-                }
-                probe.pending.push_back((*sequence, now));
-                probe.idle_rounds = 0;
+                prober.on_sent(*sequence, now);
                 due.push((target, *sequence));
             }
-            self.targets.insert(target, probe);
+            self.targets.insert(target, prober);
         }
         due
     }
 
     /// Records an echo reply; `false` if no probe is waiting for it.
     pub(crate) fn answered(&mut self, from: IpAddr, sequence: u16, now: Instant) -> bool {
-        for (_, probe) in self
-            .targets
-            .iter_mut()
-            .filter(|(target, _)| target.address == from)
-        {
-            if let Some(index) = probe.pending.iter().position(|it| it.0 == sequence)
-                && let Some((_, sent)) = probe.pending.drain(..=index).next_back()
-            {
-                probe.has_reply = true;
-                probe.result = ProbeResult {
-                    misses: 0,
-                    round_trip: Some(now.saturating_since(sent)),
-                };
-                return true;
-            }
-        }
-        false
+        let mut targets = self.targets.iter_mut();
+        targets.any(|(target, prober)| target.address == from && prober.on_reply(sequence, now))
     }
 
     pub(crate) fn results(&self) -> BTreeMap<ProbeTarget, ProbeResult> {
-        self.targets
-            .iter()
-            .map(|(target, probe)| (*target, probe.result))
-            .collect()
+        let result = |(target, prober): (&ProbeTarget, &Prober)| {
+            let (misses, round_trip) = (prober.stats().misses, prober.stats().round_trip);
+            (*target, ProbeResult { misses, round_trip })
+        };
+        self.targets.iter().map(result).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::collections::VecDeque;
 
     use types::{Giid, Hop};
 
@@ -171,7 +133,7 @@ mod tests {
         assert!(probes.answered(address, sequence, now));
         assert!(!probes.answered(address, sequence, now));
         assert_eq!(
-            [(); 3].map(|()| probes.round(&targets, now).len()),
+            [1, 2, 3].map(|it| probes.round(&targets, now + Duration::from_secs(it)).len()),
             [1, 1, 2]
         );
         assert!(probes.results().values().map(|it| it.misses).eq([0, 3]));

@@ -143,7 +143,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !is_opening && !groups.all(is_settled) {
             return;
         }
-        if !self.state.limiter.allows(env.now) {
+        if !self.state.may_send_error(env.now) {
             env.counters.drops.count(DropReason::IcmpRateLimited);
         } else if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
             self.send_generated(interface);

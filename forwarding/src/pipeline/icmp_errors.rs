@@ -32,7 +32,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .map(|address| address.ip)
         };
         let Some(source) = source else { return };
-        if !self.state.limiter.allows(env.now) {
+        if !self.state.may_send_error(env.now) {
             env.counters.drops.count(DropReason::IcmpRateLimited);
             return;
         }

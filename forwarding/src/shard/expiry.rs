@@ -16,6 +16,9 @@ const TIMERS_PER_ITERATION: usize = 512;
 /// The interval at which a resolution request is repeated to the neighbour actor, which has its own timers for
 /// solicitations.
 const RESOLUTION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a shard keeps its regular tick after a change of role or plan. Meanwhile it polls for the fast path's first
+/// packet and for the paths that the first shard publishes.
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 impl Shard {
     /// Expires idle sessions, queued frames and fragments. Returns whether more sessions are already due.
@@ -104,6 +107,17 @@ impl Shard {
         let fragments = self.state.fragments.next_deadline();
         let peers = self.svr_deadline();
         [pending, fragments, peers].into_iter().flatten().min()
+    }
+
+    /// Whether the shard has work in progress that has no deadline of its own, and so needs the regular tick.
+    pub(crate) fn needs_tick(&self) -> bool {
+        let Self { env, state } = self;
+        env.now < state.settled_at
+            || !state.pending.is_empty()
+            || !state.low_blocks.is_empty()
+            || state.takeover_scans.0.iter().any(Option::is_some)
+            || env.shared.steering.is_migrating()
+            || (env.parts.forwards() && !env.peers.paths.is_empty())
     }
 
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.

@@ -188,6 +188,7 @@ impl Shard {
             }
         }
         self.apply_limits();
+        self.state.settled_at = self.env.now + expiry::SETTLE_TIME;
         self.state.revalidation.note_new_plan();
         self.revalidate_all();
     }
@@ -293,6 +294,7 @@ impl Shard {
     /// Applies this node's new role in each redundancy group, without touching any session.
     fn change_roles(&mut self, parts: PerGroup<ForwardingState>) {
         let before = std::mem::replace(&mut self.env.parts, parts);
+        self.state.settled_at = self.env.now + expiry::SETTLE_TIME;
         let mut has_gained = false;
         for group in GroupId::ALL {
             match (before[group].epoch(), parts[group].epoch()) {

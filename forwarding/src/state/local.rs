@@ -7,14 +7,13 @@ use std::time::Duration;
 use ahash::RandomState;
 use session::table::{MigratingSession, SessionTable};
 use session::{FragmentLimits, FragmentTracker, SessionIdGenerator};
-use types::{Epoch, Instant, PerGroup, SessionRecord};
+use types::{Epoch, Instant, PerGroup, Rate, SessionRecord, TokenBucket};
 
 use crate::io::port::Offload;
 use crate::model::plan::{Plan, PortIndex};
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::FirstPacketQueue;
 use crate::state::fragments::HeldFragments;
-use crate::state::limiter::Limiter;
 use crate::state::migration::Migration;
 use crate::state::outbox::{Outbox, QueuedFrame, Stage};
 use crate::state::replication::Replication;
@@ -27,9 +26,7 @@ use crate::stats::orphans::RecentConnections;
 use crate::stats::sessions::Setup;
 
 /// The rate limit for a shard's ICMP errors: 1,000 per second, as on many routers, with a burst of 100.
-const ICMP_INTERVAL: Duration = Duration::from_millis(1);
-
-const ICMP_BURST: u32 = 100;
+const ICMP_RATE: Rate = Rate::per_second(1_000, 100);
 
 /// How many fragmented datagrams a shard tracks, and for how long (RFC 4963: longer than any real reassembly takes).
 const FRAGMENT_LIMITS: FragmentLimits = FragmentLimits {
@@ -68,7 +65,7 @@ pub(crate) struct ShardState {
     pub(crate) orphans: RecentConnections,
     /// TCP connections that this shard ended because their uplink failed.
     pub(crate) aborted: RecentConnections,
-    pub(crate) limiter: Limiter,
+    icmp_limiter: TokenBucket,
     pub(crate) svr: SvrState,
     /// The buffer in which locally generated frames are built.
     pub(crate) scratch: Vec<u8>,
@@ -81,19 +78,25 @@ pub(crate) struct ShardState {
     pub(crate) low_blocks: Vec<IpAddr>,
     /// When neighbour resolution may next be requested again for queued frames.
     pub(crate) resolution_retry_at: Instant,
+    /// When the regular tick that follows a change of role or plan ends.
+    pub(crate) settled_at: Instant,
     /// A reusable buffer of ended sessions whose NAT mappings are still to be released.
     pub(crate) ended: Vec<SessionRecord>,
 }
 
 impl ShardState {
+    /// Takes a token for an ICMP error or a similar reply (RFC 1812 §4.3.2.8, RFC 4443 §2.4 (f)).
+    pub(crate) fn may_send_error(&mut self, now: Instant) -> bool {
+        self.icmp_limiter.take(ICMP_RATE, now)
+    }
+
     /// The state of an empty shard.
     pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
         let shards = shared.steering.shards();
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
         let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
         Self {
-            table: SessionTable::new(shard_limit(plan.limits.max_sessions, shards), hasher(1))
-                .prefaulted(),
+            table: SessionTable::new(shard_limit(plan.limits.max_sessions, shards), hasher(1)),
             shards,
             revalidation: Revalidation::default(),
             takeover_scans: PerGroup::default(),
@@ -108,7 +111,7 @@ impl ShardState {
             ids: SessionIdGenerator::new(plan.node, shared.next_shard_number(), plan.seed),
             orphans: RecentConnections::new(hasher(3)),
             aborted: RecentConnections::new(hasher(4)),
-            limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
+            icmp_limiter: TokenBucket::default(),
             svr: SvrState::new(plan.node, salt),
             scratch: Vec::with_capacity(2048),
             follow_ups: VecDeque::new(),
@@ -116,6 +119,7 @@ impl ShardState {
             replication: Replication::default(),
             low_blocks: Vec::new(),
             resolution_retry_at: Instant::START,
+            settled_at: Instant::START,
             ended: Vec::new(),
         }
     }

@@ -4,7 +4,6 @@ mod aliases;
 pub(crate) mod env;
 pub(crate) mod first_packets;
 pub(crate) mod fragments;
-pub(crate) mod limiter;
 pub(crate) mod local;
 mod migration;
 pub mod multicast;

@@ -8,12 +8,11 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender};
-use types::{DropReason, Giid, Instant, Name};
+use types::{DropReason, Giid, Instant, Name, Rate, TokenBucket};
 use wire::IpPacket;
 
 use crate::io::port::Offload;
 use crate::model::plan::InterfacePlan;
-use crate::state::limiter::Limiter;
 
 /// Frames that may wait for one subscriber. Further ones are dropped as `queue-full`.
 const QUEUE_LEN: usize = 2_048;
@@ -124,7 +123,8 @@ pub(crate) struct Subscriber {
 }
 
 struct Bucket {
-    limiter: Limiter,
+    rate: Rate,
+    tokens: TokenBucket,
     next_log: Instant,
 }
 
@@ -159,10 +159,11 @@ impl PuntPath {
         let bucket = buckets
             .entry((service, class, interface.giid))
             .or_insert_with(|| Bucket {
-                limiter: Limiter::new(Duration::from_secs(1) / per_second, burst),
+                rate: Rate::per_second(per_second, burst),
+                tokens: TokenBucket::default(),
                 next_log: now,
             });
-        if bucket.limiter.allows(now) {
+        if bucket.tokens.take(bucket.rate, now) {
             return Ok(());
         }
         if now >= bucket.next_log {

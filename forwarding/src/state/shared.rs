@@ -81,7 +81,7 @@ pub struct Shared {
     /// Forwarding over the HA links.
     pub(crate) fabric: Arc<Fabric>,
     /// Ports that are no longer used, and wait to be closed.
-    retired_ports: Mutex<Vec<Box<dyn Port>>>,
+    pub(crate) retired_ports: Mutex<Vec<Box<dyn Port>>>,
     /// The number of shards created since startup.
     shards_created: AtomicU16,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
@@ -150,15 +150,10 @@ impl Shared {
     /// all CPUs have synchronized.
     pub(crate) fn retire(&self, ports: impl Iterator<Item = Box<dyn Port>>) {
         // Without a fast path there is no thread to close them and no `AF_XDP` socket, so they are dropped here.
-        if self.fast_path().is_some() {
+        if let Some(fast_path) = self.fast_path() {
             self.retired_ports.lock().extend(ports);
+            fast_path.monitor.wake();
         }
-    }
-
-    /// Closes the retired ports.
-    pub(crate) fn close_retired(&self) {
-        let ports = std::mem::take(&mut *self.retired_ports.lock());
-        drop(ports);
     }
 
     /// Whether an interface uses the fast path, or why not.

@@ -8,18 +8,17 @@ use ahash::{HashMap, RandomState};
 use svr::PeerPath;
 use svr::waypoint::InitiatorPorts;
 use types::bfd::Control;
-use types::{FlowKey, Giid, Instant, Name, NodeId};
+use types::{FlowKey, Giid, Instant, Name, NodeId, Rate, TokenBucket};
 
 use super::env::BatchEnv;
 use super::svr_reorder::ReorderQueue;
 use crate::peers::inventory::Inventory;
 use crate::peers::move_window::MoveWindow;
-use crate::state::limiter::Limiter;
 
-/// The minimum interval between metadata requests for one flow. A peer gets at most `MAX_REQUESTS_PER_PEER` in this
-/// time.
+/// The minimum interval between metadata requests for one flow.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_REQUESTS_PER_PEER: u32 = 1_000;
+/// The limit on metadata requests to one peer.
+const REQUEST_RATE: Rate = Rate::per_second(1_000, 1_000);
 /// The pause between two passes of the session monitor.
 pub(crate) const MONITOR_INTERVAL: Duration = Duration::from_millis(200);
 /// The session monitor keeps running for this long after it last sent metadata. This exceeds the longest retry
@@ -49,7 +48,7 @@ pub(crate) struct SvrState {
     /// The flow hash and time of recent metadata requests, in a direct-mapped table.
     recent_requests: Vec<(u64, Instant)>,
     hasher: RandomState,
-    limiters: HashMap<Name, Limiter>,
+    limiters: HashMap<Name, TokenBucket>,
     /// The table slot and time at which the session monitor continues.
     pub(crate) monitor_cursor: Option<(u32, Instant)>,
     pub(crate) monitor_until: Instant,
@@ -106,12 +105,7 @@ impl SvrState {
             return false;
         };
         let limiter = self.limiters.entry(peer.clone());
-        let is_allowed = limiter
-            .or_insert(Limiter::new(
-                REQUEST_INTERVAL / MAX_REQUESTS_PER_PEER,
-                MAX_REQUESTS_PER_PEER,
-            ))
-            .allows(now);
+        let is_allowed = limiter.or_default().take(REQUEST_RATE, now);
         if is_allowed {
             *last = (hash, now);
         }

@@ -95,6 +95,8 @@ pub struct RecordLosses {
 pub(crate) struct RecordQueue {
     pub(crate) records: Vec<FlowRecord>,
     pub(crate) losses: RecordLosses,
+    /// The exporter, while it waits for a record.
+    pub(crate) waker: Option<std::task::Waker>,
     /// The current second of Unix time, and the number of denials recorded in it.
     denials: (u64, u32),
 }
@@ -103,6 +105,9 @@ impl RecordQueue {
     pub(crate) fn push(&mut self, record: FlowRecord) {
         if self.records.len() < CAPACITY {
             self.records.push(record);
+            if let Some(waker) = self.waker.take() {
+                waker.wake();
+            }
         } else {
             self.losses.overflowed += 1;
         }

@@ -40,6 +40,11 @@ impl FirstForwarded {
         }
     }
 
+    /// Whether the node has refused an event, which must be offered again.
+    pub(crate) fn has_unreported(&self) -> bool {
+        self.unreported.0.iter().any(Option::is_some)
+    }
+
     /// Offers an event for each unreported first packet, and keeps those that are refused. Call this after a flush.
     pub(crate) fn report(&mut self, now: impl Fn() -> Instant, offer: impl Fn(Event) -> bool) {
         for group in GroupId::ALL {

@@ -21,16 +21,12 @@ pub(crate) struct FlowInstaller {
 
 impl FlowInstaller {
     /// Creates the installer; `None` if there is no fast path.
-    pub(crate) fn new(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
-        let Some(fast_path) = shared.fast_path() else {
-            return Ok(None);
-        };
-        let flows = fast_path.flows()?;
-        Ok(Some(Self {
-            flows,
+    pub(crate) fn new(shared: &Arc<Shared>) -> Option<Self> {
+        Some(Self {
+            flows: shared.fast_path()?.flows(),
             shared: Arc::clone(shared),
             last_flush_failed: false,
-        }))
+        })
     }
 
     /// Whether the maps have exactly `entry` after the next flush.

@@ -7,11 +7,10 @@ use std::time::Duration;
 use crossbeam_queue::ArrayQueue;
 use parking_lot::Mutex;
 use session::table::MigratingSession;
-use types::{Giid, Instant};
+use types::{Giid, Instant, Rate, TokenBucket};
 use wire::svr::is_hello;
 
 use crate::io::waker::Waker;
-use crate::state::limiter::Limiter;
 use crate::state::outbox::QueuedFrame;
 
 /// The capacity of a worker's hand-over queue for frames. Further frames are dropped as `queue-full`.
@@ -21,6 +20,7 @@ const HELLO_RESERVE: u16 = 256;
 /// The minimum average interval between hellos that use the reserve. Otherwise forged hellos could crowd out all other
 /// frames.
 const HELLO_ADMIT_INTERVAL: Duration = Duration::from_micros(500);
+const HELLO_RATE: Rate = Rate::new(HELLO_ADMIT_INTERVAL, HELLO_RESERVE as u32);
 /// Extra capacity reserved for migrating sessions, which are never dropped.
 const MIGRATION_RESERVE: usize = 256;
 
@@ -41,7 +41,7 @@ pub(crate) struct WorkerInbox {
     pub(crate) queue: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
     /// Limits the rate of hellos that are admitted to a full queue.
-    hello_limiter: Arc<Mutex<Limiter>>,
+    hello_limiter: Arc<Mutex<TokenBucket>>,
 }
 
 impl WorkerInbox {
@@ -51,10 +51,7 @@ impl WorkerInbox {
             queue: Arc::new(ArrayQueue::new(
                 FRAME_CAPACITY + usize::from(HELLO_RESERVE) + MIGRATION_RESERVE,
             )),
-            hello_limiter: Arc::new(Mutex::new(Limiter::new(
-                HELLO_ADMIT_INTERVAL,
-                HELLO_RESERVE.into(),
-            ))),
+            hello_limiter: Arc::default(),
             waker: Waker::new()?,
         })
     }
@@ -65,7 +62,7 @@ impl WorkerInbox {
         waiting < FRAME_CAPACITY
             || waiting < FRAME_CAPACITY + usize::from(HELLO_RESERVE)
                 && is_hello(frame)
-                && self.hello_limiter.lock().allows(now)
+                && self.hello_limiter.lock().take(HELLO_RATE, now)
     }
 }
 

@@ -28,13 +28,10 @@ pub(crate) mod reshard;
 pub(crate) mod timers;
 
 use core::sync::atomic::Ordering;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_queue::ArrayQueue;
-use nix::poll::{PollFd, PollFlags, ppoll};
-use nix::sys::time::TimeSpec;
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
 use session::table::SessionTable;
 use tokio::sync::oneshot;
@@ -49,7 +46,7 @@ use crate::state::outbox::{InputFrame, QueuedFrame, Stage};
 use crate::worker::command::Command;
 use crate::worker::inbox::HandOver;
 use crate::worker::io::WorkerIo;
-use crate::worker::timers::Timers;
+use crate::worker::timers::{KERNEL_DROPS_INTERVAL, Timers};
 
 /// The maximum number of hand-overs per iteration, so that a busy worker cannot starve this worker's ports.
 const HAND_OVERS_PER_ITERATION: usize = 4 * BATCH_SIZE;
@@ -66,10 +63,8 @@ const COMMANDS_PER_ITERATION: usize = 4;
 const MAX_LAG_SAMPLES: usize = 4_096;
 /// The minimum interval between replication batches, so that a burst of sessions shares one batch.
 const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
-/// The interval at which the kernel's drop counters are read.
-const KERNEL_DROPS_INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum sleep time, which bounds how late a shutdown is noticed.
-const MAX_SLEEP: Duration = Duration::from_millis(100);
+/// The maximum sleep time, which bounds how late a change without a wake-up is noticed, such as a raised epoch.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// A session processor: a shard with its I/O, queues and timers.
 pub(crate) struct Worker {
@@ -95,11 +90,13 @@ impl Worker {
     /// Runs the event loop until the subsystem stops or the worker has retired, and then sends the queued frames. Later
     /// traffic is left to the other node.
     pub(crate) fn run(mut self, shutdown: &Shutdown) {
-        while !shutdown.is_requested() && !self.has_retired() {
-            if !self.run_iteration() {
-                self.sleep();
+        self.waker.clone().wake_on_shutdown(shutdown, || {
+            while !shutdown.is_requested() && !self.has_retired() {
+                if !self.run_iteration() {
+                    self.sleep();
+                }
             }
-        }
+        });
         self.io.flush();
     }
 
@@ -128,7 +125,7 @@ impl Worker {
         });
         busy |= self.migrate_sessions();
         busy |= self.shard.revalidate_some(&mut self.io);
-        busy |= self.run_timers(now);
+        busy |= self.run_timers(now, busy);
         self.io.flush();
         self.report_events();
         if busy || self.shard.has_setups() {
@@ -350,12 +347,15 @@ impl Worker {
         opened + expired > 0
     }
 
-    fn run_timers(&mut self, now: Instant) -> bool {
+    fn run_timers(&mut self, now: Instant, was_busy: bool) -> bool {
         let mut more = false;
-        let due = self.shard.next_deadline().is_some_and(|at| at <= now);
-        if due || now >= self.timers.expire {
+        let is_tick = self.timers.expire.is_due(now, was_busy);
+        if is_tick || self.shard.next_deadline().is_some_and(|at| at <= now) {
             more = self.shard.expire(&mut self.io);
             self.timers.schedule_expiry(now, more);
+            if let Some(fast_path) = self.io.shared.fast_path() {
+                fast_path.expect_sessions(self.shard.table().len() * self.io.peers.len());
+            }
         }
         if self.shard.is_dirty() && now >= self.timers.replicate {
             let events = &self.events;
@@ -374,13 +374,15 @@ impl Worker {
         if now >= self.timers.sample_traffic {
             self.timers.sample_traffic = self.shard.sample_traffic(&self.io);
         }
-        if now >= self.timers.kernel_drops {
+        if self.timers.kernel_drops.is_due(now, was_busy) {
             let before = self.io.counters.kernel_drops.get();
             self.io.count_kernel_drops();
             if self.io.counters.kernel_drops.get() > before {
                 self.timers.overrun_until = now + OVERRUN_HOLD;
             }
-            self.timers.kernel_drops = now + KERNEL_DROPS_INTERVAL;
+            self.timers
+                .kernel_drops
+                .schedule(now + KERNEL_DROPS_INTERVAL);
         }
         more
     }
@@ -396,37 +398,32 @@ impl Worker {
 
     /// Blocks until a frame or message arrives, or a timer is due.
     fn sleep(&mut self) {
-        self.waker.prepare_to_sleep();
-        // Check the queues again: a sender that ran before the flag was set did not signal the waker.
-        if let Some(command) = self.commands.try_next() {
+        let (timeout, mut command) = (self.sleep_time(), None);
+        self.waker.sleep(self.io.ports.poll_fds(), timeout, || {
+            command = self.commands.try_next();
+            command.is_some() || !self.handed_over.is_empty()
+        });
+        if let Some(command) = command {
             self.handle_command(command);
-        } else if self.handed_over.is_empty() {
-            let timeout = TimeSpec::from_duration(self.sleep_time());
-            let wakes = |fd| PollFd::new(fd, PollFlags::POLLIN);
-            let mut descriptors = vec![wakes(self.waker.as_fd())];
-            descriptors.extend(self.io.ports.poll_fds().into_iter().map(wakes));
-            // Errors such as `EINTR` are harmless, because the next iteration polls every source.
-            let _readable = ppoll(&mut descriptors, Some(timeout), None);
+            self.timers.expire.note_work();
         }
-        self.waker.mark_awake();
     }
 
     fn sleep_time(&self) -> Duration {
-        let now = self.clock.now();
-        let until = |at: Instant| at.saturating_since(now);
-        let mut time = MAX_SLEEP;
-        if !self.shard.table().is_empty() {
-            time = time.min(until(self.timers.expire.min(self.timers.sample_traffic)));
-        }
-        if let Some(deadline) = self.shard.next_deadline() {
-            time = time.min(until(deadline));
-        }
-        if self.shard.is_dirty() {
-            time = time.min(until(self.timers.replicate));
-        }
-        if let Some(due) = self.shard.revalidation_due() {
-            time = time.min(until(due));
-        }
-        time
+        let (shard, timers) = (&self.shard, &self.timers);
+        let needs_tick =
+            self.is_retiring || self.io.first_forwarded.has_unreported() || shard.needs_tick();
+        let expiry = needs_tick.then_some(Instant::START);
+        let expiry = expiry.or_else(|| shard.table().next_timer(MAX_SLEEP));
+        let deadlines = [
+            timers.expire.deadline(expiry),
+            timers.kernel_drops.deadline(None),
+            (!shard.table().is_empty()).then_some(timers.sample_traffic),
+            shard.is_dirty().then_some(timers.replicate),
+            shard.next_deadline(),
+            shard.revalidation_due(),
+        ];
+        let first = deadlines.into_iter().flatten().min();
+        first.map_or(MAX_SLEEP, |at| self.clock.until(at).min(MAX_SLEEP))
     }
 }

@@ -163,10 +163,13 @@ impl NeighborActor {
                     ..
                 } = event
                 {
-                    self.state.probes.answered(Hop {
-                        interface,
-                        neighbor: ip,
-                    });
+                    self.state.probes.answered(
+                        Hop {
+                            interface,
+                            neighbor: ip,
+                        },
+                        now,
+                    );
                 }
                 self.feed(event, EventOrigin::Local, now);
             }
@@ -284,7 +287,7 @@ impl NeighborActor {
             );
         }
         *self.shared.responsive_gateways.lock() = self.state.probes.answering();
-        *self.shared.unresponsive_gateways.lock() = self.state.probes.sent(&probed);
+        *self.shared.unresponsive_gateways.lock() = self.state.probes.sent(&probed, now);
     }
 
     fn publish(&mut self) {

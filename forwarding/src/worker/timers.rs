@@ -4,15 +4,47 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// The interval between checks for expired sessions.
+/// The minimum interval between checks for expired sessions.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum interval between reads of the kernel's drop counters.
+pub(super) const KERNEL_DROPS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A task that runs periodically while the worker is busy, and once more after its last work.
+#[derive(Debug, Default)]
+pub(crate) struct Periodic {
+    not_before: Instant,
+    has_work: bool,
+}
+
+impl Periodic {
+    /// Whether the task runs in this iteration. If not, a busy iteration makes it run later.
+    pub(crate) fn is_due(&mut self, now: Instant, was_busy: bool) -> bool {
+        self.has_work |= was_busy;
+        now >= self.not_before
+    }
+
+    pub(crate) const fn note_work(&mut self) {
+        self.has_work = true;
+    }
+
+    /// Records that the task has run, and must not run again before `not_before`.
+    pub(crate) const fn schedule(&mut self, not_before: Instant) {
+        (self.not_before, self.has_work) = (not_before, false);
+    }
+
+    /// When an idle worker must wake for the task, given the time at which it is `wanted` for other reasons.
+    pub(crate) fn deadline(&self, wanted: Option<Instant>) -> Option<Instant> {
+        let wanted = self.has_work.then_some(self.not_before).or(wanted);
+        wanted.map(|at| at.max(self.not_before))
+    }
+}
 
 /// The next deadline of each periodic task.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     pub(crate) replicate: Instant,
-    pub(crate) expire: Instant,
-    pub(crate) kernel_drops: Instant,
+    pub(crate) expire: Periodic,
+    pub(crate) kernel_drops: Periodic,
     /// Until this time, receiving has priority over opening sessions.
     pub(crate) overrun_until: Instant,
     pub(crate) sample_traffic: Instant,
@@ -22,7 +54,8 @@ impl Timers {
     /// Schedules the next expiry run: at once if `more` sessions are due. Otherwise a worker that opens sessions faster
     /// than one run expires them would fill its table.
     pub(crate) fn schedule_expiry(&mut self, now: Instant, more: bool) {
-        self.expire = if more { now } else { now + EXPIRY_INTERVAL };
+        self.expire
+            .schedule(if more { now } else { now + EXPIRY_INTERVAL });
     }
 }
 
@@ -35,8 +68,24 @@ mod tests {
         let now = Instant::START + Duration::from_secs(1);
         let mut timers = Timers::default();
         timers.schedule_expiry(now, true);
-        assert_eq!(timers.expire, now);
+        assert_eq!(timers.expire.not_before, now);
         timers.schedule_expiry(now, false);
-        assert_eq!(timers.expire, now + EXPIRY_INTERVAL);
+        assert_eq!(timers.expire.not_before, now + EXPIRY_INTERVAL);
+    }
+
+    #[test]
+    fn periodic_task_has_a_deadline_only_after_work_or_on_request() {
+        let [start, soon, late] = [1, 2, 3].map(|it| Instant::START + Duration::from_secs(it));
+        let mut task = Periodic::default();
+        task.schedule(soon);
+        assert!(!task.is_due(start, false));
+        let deadlines =
+            |task: &Periodic| [None, Some(start), Some(late)].map(|it| task.deadline(it));
+        assert_eq!(deadlines(&task), [None, Some(soon), Some(late)]);
+        assert!(!task.is_due(start, true));
+        assert_eq!(deadlines(&task), [Some(soon); 3]);
+        assert!(task.is_due(soon, false));
+        task.schedule(late);
+        assert_eq!(task.deadline(None), None);
     }
 }

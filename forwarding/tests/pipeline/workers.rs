@@ -168,6 +168,21 @@ async fn new_plan_is_applied_without_losing_sessions() {
 }
 
 #[tokio::test]
+async fn topology_changes_signals_a_new_plan_or_device_and_nothing_else() {
+    let node = Node::start(NodeId(1), 1);
+    let (config, mut changes) = (node.handle.config(), node.handle.topology_changes());
+    assert!(!config.refresh_devices().await.unwrap());
+    assert_eq!(changes.has_changed(), Ok(false));
+    node.devices.set_mtu("fake-wan", 600);
+    assert!(config.refresh_devices().await.unwrap());
+    assert_eq!(changes.has_changed(), Ok(true));
+    changes.mark_unchanged();
+    config.apply(plan(NodeId(1), 1)).await.unwrap();
+    assert_eq!(changes.has_changed(), Ok(true));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn interface_follows_its_device_being_created_removed_and_recreated() {
     let devices = FakeDevices::new();
     devices.set_ifindex("fake-wan", 0);
@@ -216,20 +231,14 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
 
     // A kernel address does not stop an interface in service, but keeps a recreated device out of service.
     node.devices.set_kernel_address("fake-wan", true);
-    node.handle
-        .config()
-        .apply(plan(NodeId(1), 2))
-        .await
-        .unwrap();
+    let config = node.handle.config();
+    config.apply(plan(NodeId(1), 2)).await.unwrap();
     exchange(&node, 40_000).await;
     node.devices.set_ifindex("fake-wan", 9);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     let reason = &out_of_service(&node)[0];
     assert!(reason.starts_with("wan: router address") && reason.contains("in the kernel"));
-    assert!(
-        !node.handle.config().refresh_devices().await.unwrap(),
-        "nothing new"
-    );
+    assert!(!config.refresh_devices().await.unwrap(), "nothing new");
     node.devices.set_kernel_address("fake-wan", false);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     exchange(&node, 40_000).await;
@@ -360,12 +369,8 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
         asked.wait().await.unwrap().digest
     };
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
-    second
-        .handle
-        .replication()
-        .install(changes, Instant::START)
-        .await
-        .unwrap();
+    let replication = second.handle.replication();
+    replication.install(changes, Instant::START).await.unwrap();
     assert_eq!(
         digest().await,
         committed,
@@ -383,19 +388,10 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
         epoch: EPOCH,
         version: u32::MAX,
     };
-    second
-        .handle
-        .replication()
-        .install(vec![missing], Instant::START)
-        .await
-        .unwrap();
+    let removal = vec![missing];
+    replication.install(removal, Instant::START).await.unwrap();
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
-    let local_rank = second
-        .handle
-        .replication()
-        .list_sessions(&all)
-        .await
-        .unwrap();
+    let local_rank = replication.list_sessions(&all).await.unwrap();
     assert_eq!(local_rank.len(), 7);
     assert!(
         local_rank

@@ -8,9 +8,11 @@
 #include "tc.h"
 #include "xdp.h"
 
-static __always_inline void take(void *flows, struct recall *request)
+/* The node does not run this while it moves flows to a larger table. */
+static __always_inline void take(void *tables, struct recall *request)
 {
-	struct flow *flow = bpf_map_lookup_elem(flows, &request->key);
+	void *flows = element(tables, CURRENT);
+	struct flow *flow = flows ? bpf_map_lookup_elem(flows, &request->key) : NULL;
 
 	if (!flow)
 		return;
@@ -29,9 +31,9 @@ int recall(struct xdp_md *ctx)
 
 	for (int done = 0; done < RECALLS && (void *)(request + 1) <= end; done++, request++) {
 		if (request->key.is_v6)
-			take(&flows6, request);
+			take(&tables6, request);
 		else
-			take(&flows4, request);
+			take(&tables4, request);
 	}
 	return XDP_PASS;
 }

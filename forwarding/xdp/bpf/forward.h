@@ -36,7 +36,7 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 
 	if (packet->changes_state)
 		return NULL;
-	flow = bpf_map_lookup_elem(is_v6 ? (void *)&flows6 : (void *)&flows4, &packet->key);
+	flow = find_flow(is_v6 ? (void *)&tables6 : (void *)&tables4, &packet->key);
 	if (!flow)
 		return NULL;
 	__builtin_memcpy(decision, &flow->decision, decision_words * 4);

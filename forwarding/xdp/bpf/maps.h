@@ -16,9 +16,26 @@
 		__uint(value_size, value_bytes);                \
 	} name SEC(".maps")
 
-/* The loader sets the number of flows. */
-MAP(flows4, HASH, 1, BPF_F_NO_PREALLOC, IPV4_SIZE(struct key), IPV4_SIZE(struct flow));
-MAP(flows6, HASH, 1, BPF_F_NO_PREALLOC, sizeof(struct key), sizeof(struct flow));
+/* Holds the hash table of one address family, and its predecessor while the node moves flows to a larger one. */
+#define CURRENT 0
+#define PREVIOUS 1
+#define FLOW_TABLES(name, key_bytes, value_bytes)               \
+	struct {                                                \
+		__uint(type, BPF_MAP_TYPE_ARRAY_OF_MAPS);       \
+		__uint(max_entries, 2);                         \
+		__uint(key_size, 4);                            \
+		__uint(value_size, 4);                          \
+		__array(values, struct {                        \
+			__uint(type, BPF_MAP_TYPE_HASH);        \
+			__uint(max_entries, 1);                 \
+			__uint(map_flags, BPF_F_NO_PREALLOC);   \
+			__uint(key_size, key_bytes);            \
+			__uint(value_size, value_bytes);        \
+		});                                             \
+	} name SEC(".maps")
+
+FLOW_TABLES(tables4, IPV4_SIZE(struct key), IPV4_SIZE(struct flow));
+FLOW_TABLES(tables6, sizeof(struct key), sizeof(struct flow));
 MAP(next_hops, ARRAY, NEXT_HOPS, BPF_F_MMAPABLE, 4, sizeof(struct next_hop));
 MAP(control, ARRAY, 1, BPF_F_MMAPABLE, 4, sizeof(struct control));
 MAP(interfaces, ARRAY, INTERFACES, BPF_F_MMAPABLE, 4, sizeof(struct interface));
@@ -38,4 +55,15 @@ struct {
 static __always_inline void *element(void *map, __u32 key)
 {
 	return bpf_map_lookup_elem(map, &key);
+}
+
+static __always_inline struct flow *find_flow(void *tables, const struct key *key)
+{
+	void *table = element(tables, CURRENT);
+	struct flow *flow = table ? bpf_map_lookup_elem(table, key) : NULL;
+
+	if (flow)
+		return flow;
+	table = element(tables, PREVIOUS);
+	return table ? bpf_map_lookup_elem(table, key) : NULL;
 }

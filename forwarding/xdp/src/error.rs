@@ -24,6 +24,9 @@ pub enum LoadError {
     /// A map operation failed.
     #[error("cannot access a BPF map")]
     Map(#[source] Box<MapError>),
+    /// A flow table could not be created.
+    #[error("cannot create a BPF map for flows")]
+    FlowTable(#[source] io::Error),
     /// `BPF_PROG_TEST_RUN` failed.
     #[error("test run of the XDP program failed")]
     Rehearse(#[source] io::Error),

@@ -3,14 +3,16 @@
 use core::time::Duration;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 
 use types::FlowKey;
 
 use crate::control::monotonic_ns;
 use crate::device::DevicePlace;
 use crate::flow::{Entry, Flow, Key, Usage};
+use crate::flow_table::FlowTable;
 use crate::layout::{EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, Plain, RECALLS};
-use crate::syscall::{delete, list, lookup, run_on_requests, take, update};
+use crate::syscall::run_on_requests;
 
 /// Pending map changes are written without waiting for a flush once there are this many.
 const WRITE_BATCH_SIZE: usize = 64;
@@ -18,9 +20,6 @@ const WRITE_BATCH_SIZE: usize = 64;
 /// The minimum number of flows to evict with one run of the `evict_program` program, which is expensive before Linux
 /// 5.16. Fewer are evicted one by one.
 const MIN_BULK_EVICTION: usize = 16;
-
-/// The number of map entries that a sweep reads per system call.
-const SWEEP_BATCH_SIZE: usize = 4096;
 
 /// A failure to write flows to the BPF maps.
 #[derive(Debug, thiserror::Error)]
@@ -40,16 +39,37 @@ pub struct Flows {
     ipv4: FlowMap<Key4, Flow4>,
     ipv6: FlowMap<Key6, Flow6>,
     /// The `evict_program` BPF program, which evicts flows in bulk.
-    evict_program: OwnedFd,
+    evict_program: Arc<OwnedFd>,
 }
 
 impl Flows {
-    pub(crate) const fn new(ipv4: OwnedFd, ipv6: OwnedFd, evict_program: OwnedFd) -> Self {
+    /// Creates the flow tables in the arrays `ipv4` and `ipv6`, and their first writer.
+    pub(crate) fn new(
+        [ipv4, ipv6]: [OwnedFd; 2],
+        evict_program: OwnedFd,
+        capacity: u32,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            ipv4: FlowMap::new(Arc::new(FlowTable::new("flows4", ipv4, capacity)?)),
+            ipv6: FlowMap::new(Arc::new(FlowTable::new("flows6", ipv6, capacity)?)),
+            evict_program: Arc::new(evict_program),
+        })
+    }
+
+    /// Creates another writer for the same tables.
+    pub(crate) fn new_writer(&self) -> Self {
         Self {
-            ipv4: FlowMap::new(ipv4),
-            ipv6: FlowMap::new(ipv6),
-            evict_program,
+            ipv4: FlowMap::new(Arc::clone(&self.ipv4.table)),
+            ipv6: FlowMap::new(Arc::clone(&self.ipv6.table)),
+            evict_program: Arc::clone(&self.evict_program),
         }
+    }
+
+    /// Enlarges the maps to `capacity` flows per address family. Forwarding and the other writers continue meanwhile.
+    /// This blocks for tens of milliseconds or more, and only one thread may call it.
+    pub fn grow(&self, capacity: u32) -> io::Result<()> {
+        self.ipv4.table.grow(capacity)?;
+        self.ipv6.table.grow(capacity)
     }
 
     /// Adds or replaces `flow`, so that the fast path forwards its packets.
@@ -120,7 +140,13 @@ impl Flows {
         // Write the pending changes first, to keep their order.
         self.ipv4.write();
         self.ipv6.write();
-        run_on_requests(self.evict_program.as_fd(), &mut requests)?;
+        // The program searches only the current maps.
+        let run = || run_on_requests(self.evict_program.as_fd(), &mut requests);
+        let ran = self
+            .ipv4
+            .table
+            .unless_growing(|| self.ipv6.table.unless_growing(run));
+        ran.flatten().ok_or(io::ErrorKind::ResourceBusy)??;
         let now = monotonic_ns()?;
         let usage = |it: &EvictRequest| usage((it.packets, it.bytes, it.seen), now);
         Ok(requests.iter().map(usage).collect())
@@ -129,8 +155,8 @@ impl Flows {
     /// The counters of a flow; `None` if the flow is not in the map.
     pub fn usage(&self, ingress: DevicePlace, key: &FlowKey) -> io::Result<Option<Usage>> {
         let decision = match Key::new(ingress, key) {
-            Some(Key::V4(key)) => self.ipv4.get(&key)?.map(|flow| flow.head),
-            Some(Key::V6(key)) => self.ipv6.get(&key)?.map(|flow| flow.head),
+            Some(Key::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.head),
+            Some(Key::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.head),
             None => None,
         };
         let now = monotonic_ns()?;
@@ -140,16 +166,18 @@ impl Flows {
     /// Removes the flows of generations other than `generation`, which the program no longer forwards. A flow that has
     /// counted packets and arrives on one of `devices` is kept, so that its session processor can evict it and read the
     /// counters. Returns the number removed.
-    pub fn sweep(&mut self, generation: u16, devices: &[u32]) -> io::Result<usize> {
+    pub fn sweep(&self, generation: u16, devices: &[u32]) -> io::Result<usize> {
         let keeps = |decision: &FlowHeader, ifindex: u32| {
             let is_counted = decision.packets > 0 && devices.contains(&ifindex);
             decision.generation == generation || is_counted
         };
         let ipv4 = self
             .ipv4
+            .table
             .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
         let ipv6 = self
             .ipv6
+            .table
             .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
         Ok(ipv4 + ipv6)
     }
@@ -186,7 +214,7 @@ fn usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
 /// The flow map of one address family, with its pending changes.
 #[derive(Debug)]
 struct FlowMap<K, V> {
-    map: OwnedFd,
+    table: Arc<FlowTable<K, V>>,
     /// The keys and values of pending insertions. To keep changes in order, either this or `removed` is always empty.
     put: (Vec<K>, Vec<V>),
     removed: Vec<K>,
@@ -194,9 +222,9 @@ struct FlowMap<K, V> {
 }
 
 impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
-    const fn new(map: OwnedFd) -> Self {
+    const fn new(table: Arc<FlowTable<K, V>>) -> Self {
         Self {
-            map,
+            table,
             put: (Vec::new(), Vec::new()),
             removed: Vec::new(),
             lost: None,
@@ -207,16 +235,12 @@ impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
         !self.put.0.is_empty() || !self.removed.is_empty() || self.lost.is_some()
     }
 
-    fn get(&self, key: &K) -> io::Result<Option<V>> {
-        lookup(self.map.as_fd(), key)
-    }
-
     /// The value of `key`, including pending changes.
     fn latest(&self, key: &K) -> Option<V> {
         match self.put.0.iter().rposition(|it| it == key) {
             Some(position) => self.put.1.get(position).copied(),
             None if self.removed.contains(key) => None,
-            None => self.get(key).ok().flatten(),
+            None => self.table.get(key).ok().flatten(),
         }
     }
 
@@ -225,7 +249,7 @@ impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
         if self.put.0.contains(key) || self.removed.contains(key) {
             self.write();
         }
-        take(self.map.as_fd(), key)
+        self.table.take(key)
     }
 
     fn put(&mut self, key: K, value: V) {
@@ -249,32 +273,6 @@ impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
         }
     }
 
-    fn sweep(&mut self, keeps: impl Fn(&K, &V) -> bool) -> io::Result<usize> {
-        let (mut keys, mut values) = (
-            vec![K::default(); SWEEP_BATCH_SIZE],
-            vec![V::default(); SWEEP_BATCH_SIZE],
-        );
-        let (mut swept, mut from) = (0, None);
-        loop {
-            let (count, next) = list(self.map.as_fd(), from, &mut keys, &mut values)?;
-            for (key, _) in keys
-                .iter()
-                .zip(&values)
-                .take(count)
-                .filter(|(key, value)| !keeps(key, value))
-            {
-                self.remove(*key);
-                swept += 1;
-            }
-            // Apply the removals before reading the next batch, because the cursor depends on the map's contents.
-            self.write();
-            match next {
-                Some(_) => from = next,
-                None => return Ok(swept),
-            }
-        }
-    }
-
     fn flush(&mut self) -> Result<(), FlowsError> {
         self.write();
         self.lost.take().map_or(Ok(()), Err)
@@ -283,7 +281,7 @@ impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
     fn write(&mut self) {
         let (keys, values) = &self.put;
         if !keys.is_empty() {
-            let (done, result) = update(self.map.as_fd(), keys, values);
+            let (done, result) = self.table.update(keys, values);
             if let Err(cause) = result {
                 let lost = keys.len() - done.min(keys.len());
                 let before = self.lost.take().map_or(0, |error| error.lost);
@@ -293,12 +291,8 @@ impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
                 });
             }
         }
-        let mut rest = self.removed.as_slice();
-        while !rest.is_empty() {
-            let (done, result) = delete(self.map.as_fd(), rest);
-            // A missing key stops the batch; skip it and continue with the rest.
-            let stopped = usize::from(result.is_err());
-            rest = rest.get(done + stopped..).unwrap_or_default();
+        if !self.removed.is_empty() {
+            self.table.delete(&self.removed);
         }
         self.put.0.clear();
         self.put.1.clear();

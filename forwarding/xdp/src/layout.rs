@@ -142,6 +142,7 @@ pub(crate) trait Plain: Copy + Default {
         unsafe { std::slice::from_raw_parts(std::ptr::from_ref(self).cast(), size_of::<Self>()) }
     }
 }
+impl Plain for u32 {}
 impl Plain for Key4 {}
 impl Plain for Key6 {}
 impl Plain for Flow4 {}

@@ -19,6 +19,7 @@ mod device;
 mod error;
 mod features;
 mod flow;
+mod flow_table;
 mod flows;
 mod interfaces;
 mod layout;

@@ -1,10 +1,9 @@
 //! Loads the programs, and attaches them to devices and sockets.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
-use aya::maps::{Array, HashMap, IterableMap, MapData, MapError, XskMap};
+use aya::maps::{Array, HashMap, IterableMap, Map, MapData, MapError, XskMap};
 use aya::programs::tc::SchedClassifierLinkId;
 use aya::programs::xdp::{XdpLinkId, XdpMode};
 use aya::programs::{ProgramError, SchedClassifier, SocketFilter, Xdp};
@@ -17,9 +16,7 @@ use crate::device::{DevicePlace, Mode};
 use crate::error::LoadError;
 use crate::flows::Flows;
 use crate::interfaces::Interfaces;
-use crate::layout::{
-    CONTROL_WORDS, Flow4, Flow6, Key4, Key6, NEXT_HOP_WORDS, QUEUES, XSK_DEVICES, XskRedirect,
-};
+use crate::layout::{CONTROL_WORDS, NEXT_HOP_WORDS, QUEUES, XSK_DEVICES, XskRedirect};
 use crate::next_hops::NextHops;
 use crate::receiver::Receiver;
 use crate::syscall::test_run;
@@ -35,8 +32,7 @@ pub struct Program {
     /// The interfaces that flows and next hops refer to.
     pub interfaces: Interfaces,
     ebpf: Ebpf,
-    /// Both flow maps and the `recall` program.
-    flows: [OwnedFd; 3],
+    flows: Flows,
     xdp_links: BTreeMap<u32, XdpLinkId>,
     tc_links: BTreeMap<u32, SchedClassifierLinkId>,
     xsk_sockets: XskMap<MapData>,
@@ -46,14 +42,12 @@ pub struct Program {
 }
 
 impl Program {
-    /// Loads the programs, with capacity for `flows` flows per address family. They forward nothing until they are
-    /// attached and a [`Control::gate`] opens.
+    /// Loads the programs, with an initial capacity of `flows` flows per address family. They forward nothing until
+    /// they are attached and a [`Control::gate`] opens.
     pub fn load(flows: u32) -> Result<(Self, Control, NextHops), LoadError> {
         let mut loader = EbpfLoader::new();
         // The default level traces every instruction, which makes a rejection very slow.
         loader.verifier_log_level(VerifierLogLevel::STATS);
-        loader.map_max_entries("flows4", flows);
-        loader.map_max_entries("flows6", flows);
         let mut ebpf = loader.load(OBJECT)?;
         program::<Xdp>(&mut ebpf, FAST_PATH_PROGRAM)?.load()?;
         program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.load()?;
@@ -63,16 +57,14 @@ impl Program {
         let next_hops: Array<_, [u32; NEXT_HOP_WORDS]> = map(&mut ebpf, "next_hops")?;
         let control = Control::share(control.map().fd().as_fd()).map_err(LoadError::Share)?;
         let next_hops = NextHops::share(next_hops.map().fd().as_fd()).map_err(LoadError::Share)?;
-        let four: HashMap<_, [u8; size_of::<Key4>()], [u8; size_of::<Flow4>()]> =
-            map(&mut ebpf, "flows4")?;
-        let six: HashMap<_, [u8; size_of::<Key6>()], [u8; size_of::<Flow6>()]> =
-            map(&mut ebpf, "flows6")?;
-        let own = |map: BorrowedFd<'_>| map.try_clone_to_owned().map_err(LoadError::Share);
-        let flows = [
-            own(four.map().fd().as_fd())?,
-            own(six.map().fd().as_fd())?,
-            own(program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.fd()?.as_fd())?,
-        ];
+        let own = |fd: BorrowedFd<'_>| fd.try_clone_to_owned().map_err(LoadError::Share);
+        let tables = |name| match ebpf.map(name) {
+            Some(Map::ArrayOfMaps(data)) => own(data.fd().as_fd()),
+            _ => Err(LoadError::Incomplete(name)),
+        };
+        let tables = [tables("tables4")?, tables("tables6")?];
+        let evict_program = own(program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.fd()?.as_fd())?;
+        let flows = Flows::new(tables, evict_program, flows).map_err(LoadError::FlowTable)?;
         let program = Self {
             interfaces: Interfaces::new(
                 &map(&mut ebpf, "interfaces")?,
@@ -96,13 +88,8 @@ impl Program {
     }
 
     /// Creates a writer for the flow maps, for use by one session processor.
-    pub fn flows(&self) -> io::Result<Flows> {
-        let [four, six, recall] = &self.flows;
-        Ok(Flows::new(
-            four.try_clone()?,
-            six.try_clone()?,
-            recall.try_clone()?,
-        ))
+    pub fn flows(&self) -> Flows {
+        self.flows.new_writer()
     }
 
     /// Attaches one hook to a device, and adds an untagged interface that uses it.

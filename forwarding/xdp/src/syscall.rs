@@ -3,19 +3,37 @@
 
 use std::io;
 use std::num::NonZeroUsize;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use nix::sys::mman::{MapFlags, ProtFlags, mmap};
 
 use crate::layout::Plain;
 
+const BPF_MAP_CREATE: libc::c_long = 0;
 const BPF_MAP_LOOKUP_ELEM: libc::c_long = 1;
+const BPF_MAP_UPDATE_ELEM: libc::c_long = 2;
+const BPF_MAP_DELETE_ELEM: libc::c_long = 3;
 const BPF_PROG_TEST_RUN: libc::c_long = 10;
 const BPF_MAP_LOOKUP_AND_DELETE_ELEM: libc::c_long = 21;
 const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
 const BPF_MAP_UPDATE_BATCH: libc::c_long = 26;
 const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
+const BPF_MAP_TYPE_HASH: u32 = 1;
+const BPF_F_NO_PREALLOC: u32 = 1;
+const BPF_NOEXIST: u64 = 1;
+
+/// The `union bpf_attr` layout of `BPF_MAP_CREATE`.
+#[repr(C)]
+struct CreateAttr {
+    map_type: u32,
+    key_size: u32,
+    value_size: u32,
+    max_entries: u32,
+    flags: u32,
+    _unused: [u32; 2],
+    name: [u8; 16],
+}
 
 /// The `union bpf_attr` layout of the commands on a single map entry.
 #[repr(C)]
@@ -39,6 +57,68 @@ struct BatchAttr {
     map_fd: u32,
     elem_flags: u64,
     flags: u64,
+}
+
+/// Creates a hash map that allocates its elements on demand. `name` must be shorter than 16 bytes.
+pub(crate) fn create_hash<K: Plain, V: Plain>(name: &str, capacity: u32) -> io::Result<OwnedFd> {
+    let mut attr = CreateAttr {
+        map_type: BPF_MAP_TYPE_HASH,
+        key_size: u32::try_from(size_of::<K>()).map_err(io::Error::other)?,
+        value_size: u32::try_from(size_of::<V>()).map_err(io::Error::other)?,
+        max_entries: capacity,
+        flags: BPF_F_NO_PREALLOC,
+        _unused: [0; 2],
+        name: std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0)),
+    };
+    // SAFETY: the attribute holds no address.
+    let descriptor = unsafe { sys_bpf(BPF_MAP_CREATE, &mut attr) }?;
+    // SAFETY: the descriptor was just opened, and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
+}
+
+/// Sets or clears an element of an array of maps. Blocks until no program uses the former element.
+pub(crate) fn set_inner(
+    outer: BorrowedFd<'_>,
+    index: u32,
+    inner: Option<BorrowedFd<'_>>,
+) -> io::Result<()> {
+    match inner {
+        Some(map) => write_element(
+            BPF_MAP_UPDATE_ELEM,
+            outer,
+            &index,
+            Some(&fd_number(map)?),
+            0,
+        ),
+        None => write_element::<_, u32>(BPF_MAP_DELETE_ELEM, outer, &index, None, 0),
+    }
+}
+
+/// Inserts one entry. Fails if the key exists.
+pub(crate) fn insert<K: Plain, V: Plain>(
+    map: BorrowedFd<'_>,
+    key: &K,
+    value: &V,
+) -> io::Result<()> {
+    write_element(BPF_MAP_UPDATE_ELEM, map, key, Some(value), BPF_NOEXIST)
+}
+
+fn write_element<K: Plain, V: Plain>(
+    command: libc::c_long,
+    map: BorrowedFd<'_>,
+    key: &K,
+    value: Option<&V>,
+    flags: u64,
+) -> io::Result<()> {
+    let mut attr = ElementAttr {
+        map_fd: fd_number(map)?,
+        _pad: 0,
+        key: address(key),
+        value: value.map_or(0, address),
+        flags,
+    };
+    // SAFETY: key and value outlive the call and are as large as the map's.
+    unsafe { sys_bpf(command, &mut attr) }.map(drop)
 }
 
 /// Reads one entry; `None` if there is none.
@@ -74,9 +154,9 @@ fn element_command<K: Plain, V: Plain>(
         value: std::ptr::from_mut(&mut value) as u64,
         flags: 0,
     };
-    // SAFETY: key and value live here and are as large as the map's, which the loader has checked.
+    // SAFETY: key and value live here and are as large as the map's, which was created for their types.
     match unsafe { sys_bpf(command, &mut attr) } {
-        Ok(()) => Ok(Some(value)),
+        Ok(_) => Ok(Some(value)),
         Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(None),
         Err(error) => Err(error),
     }
@@ -120,7 +200,7 @@ fn batch_command<K: Plain, V: Plain>(
     };
     // SAFETY: both slices outlive the call and have `count` elements, each as large as the map's.
     let result = unsafe { sys_bpf(command, &mut attr) };
-    (attr.count as usize, result)
+    (attr.count as usize, result.map(drop))
 }
 
 /// The position at which a batched map lookup continues.
@@ -149,7 +229,7 @@ pub(crate) fn list<K: Plain, V: Plain>(
     // SAFETY: both slices hold `count` elements of the map's sizes, and both cursors have the four bytes that a hash
     // map needs; all of them outlive the call.
     match unsafe { sys_bpf(BPF_MAP_LOOKUP_BATCH, &mut attr) } {
-        Ok(()) => Ok((attr.count as usize, Some(next))),
+        Ok(_) => Ok((attr.count as usize, Some(next))),
         Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok((attr.count as usize, None)),
         Err(error) => Err(error),
     }
@@ -244,7 +324,7 @@ pub(crate) fn run_on_requests<T: Plain>(
         ..TestRunAttr::default()
     };
     // SAFETY: the slice has the stated length and outlives the call, and any bit pattern is a valid `T`.
-    unsafe { sys_bpf(BPF_PROG_TEST_RUN, &mut attr) }
+    unsafe { sys_bpf(BPF_PROG_TEST_RUN, &mut attr) }.map(drop)
 }
 
 /// Calls `bpf(2)`.
@@ -252,7 +332,7 @@ pub(crate) fn run_on_requests<T: Plain>(
 /// # Safety
 /// `attr` must have the layout that `command` expects, and every address in it must point to a buffer of the size that
 /// the map requires.
-unsafe fn sys_bpf<T>(command: libc::c_long, attr: &mut T) -> io::Result<()> {
+unsafe fn sys_bpf<T>(command: libc::c_long, attr: &mut T) -> io::Result<RawFd> {
     // SAFETY: guaranteed by the caller; the size is that of the structure.
     let result = unsafe {
         libc::syscall(
@@ -265,7 +345,7 @@ unsafe fn sys_bpf<T>(command: libc::c_long, attr: &mut T) -> io::Result<()> {
     if result < 0 {
         Err(io::Error::last_os_error())
     } else {
-        Ok(())
+        RawFd::try_from(result).map_err(io::Error::other)
     }
 }
 

@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use identity::files::{Readers, create_private_directory, replace};
 use identity::{Authority, Label, MemberKey, Subject};
 use raft::{MemberKind, TlsFiles};
 use runtime::Clock;
+use runtime::files::{Readers, create_private_directory, replace};
 
 /// File name of the CA certificate, in the directory shared by all members.
 const CA_FILE: &str = "ca.pem";

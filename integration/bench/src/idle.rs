@@ -1,4 +1,4 @@
-//! `tandem lab bench idle`: measures the CPU time and memory of a pair without traffic.
+//! `tandem lab bench idle`: measures the CPU time and memory of a pair without traffic, and its memory over many commits.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use lab::cluster::{Cluster, Member};
 use lab::failure::OutputFormat;
 use lab::host::{Host, UnknownUnicast};
 use lab::process::resident_bytes;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
+use lab::topology::pair_witness::LAN_GATEWAY;
 use lab::topology::{PairWitness, Side};
 use nix::time::ClockId;
 use nix::unistd::Pid;
@@ -21,8 +23,12 @@ use crate::pair::{DEFAULT_INTERVAL_MS, Pair, SessionCounts, default_timers, star
 use crate::peer::{self, KeepalivedPair};
 use crate::report::{BenchCase, case, print_conclusion};
 
-const CPU_TARGET_PERCENT: f64 = 2.0;
-const MEMORY_TARGET_MIB: f64 = 150.0;
+const CPU_TARGET_PERCENT: f64 = 1.0;
+const MEMORY_TARGET_MIB: f64 = 100.0;
+/// The numbers of commits after which resident memory is read.
+const COMMIT_COUNTS: [u32; 4] = [0, 100, 300, 1_000];
+/// Memory counts as level if it grows by less than this from the second reading to the last.
+const GROWTH_TARGET_MIB: f64 = 5.0;
 /// Excludes the work that follows a start.
 const WARM_UP: Duration = Duration::from_secs(3);
 
@@ -33,11 +39,15 @@ const WARM_UP: Duration = Duration::from_secs(3);
 
 Examples:
   tandem lab bench idle
-  tandem lab bench idle --seconds 60 --json")]
+  tandem lab bench idle --seconds 60 --json
+  tandem lab bench idle --commits")]
 pub struct IdleArgs {
     /// Duration of the measurement.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=3_600))]
     pub seconds: u16,
+    /// Then commit 1,000 changes of DHCP and DNS settings, and report resident memory. Needs dnsmasq.
+    #[arg(long)]
+    pub commits: bool,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -76,7 +86,7 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
         theirs.wait_until_ready(SessionCounts::default(), &progress)?,
     );
     let of_routers = |own: Side, other: Side| -> Result<_> {
-        let node = ours.cluster.process_id(lab::cluster::Member::Node(own))?;
+        let node = ours.cluster.process_id(Member::Node(own))?;
         Ok([
             Usage::of(&[node])?,
             Usage::of(&peer_daemons(&theirs.network().node(other).host)?)?,
@@ -96,8 +106,61 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
     let (start, before) = sample()?;
     std::thread::sleep(Duration::from_secs(args.seconds.into()));
     let (end, after) = sample()?;
+    let mut cases = cases(before, after, end - start);
+    if args.commits {
+        progress.step("committing");
+        cases.extend(growth_cases(&ours.cluster, active.0)?);
+    }
     progress.end();
-    Ok(cases(before, after, end - start))
+    Ok(cases)
+}
+
+/// Commits settings that restart the DNS forwarder each time, and reads the resident memory of every member.
+fn growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
+    const ROUTER: &str = "config authority router pair";
+    let (operator, mut done) = (cluster.operator(active), 0);
+    let mut readings = Member::ALL.map(|_| Vec::new());
+    for count in COMMIT_COUNTS {
+        for round in done..count {
+            let lan =
+                |node| format!("{ROUTER} node {node} device-interface lan network-interface lan");
+            let server = format!("address {LAN_GATEWAY} host-service dhcp-server");
+            let mut lines = vec![format!("{ROUTER} dns server 198.51.100.{}", 1 + round % 2)];
+            if round > 0 {
+                lines.push(format!(
+                    "delete {ROUTER} dns server 198.51.100.{}",
+                    2 - round % 2
+                ));
+            }
+            for lan in ["a", "b"].map(lan) {
+                lines.extend([
+                    format!("{lan} dns-forwarder true"),
+                    format!("{lan} {server} address-pool 192.0.2.100 end-address 192.0.2.199"),
+                    format!("{lan} {server} domain-name site{round}.example"),
+                ]);
+            }
+            let lines = lines.iter().map(String::as_str).chain(["commit"]);
+            operator.shell(&lines.collect::<Vec<_>>())?;
+        }
+        done = count;
+        for (member, readings) in Member::ALL.into_iter().zip(&mut readings) {
+            readings.push(Usage::of(&[cluster.process_id(member)?])?.resident_mib);
+        }
+    }
+    let cases = Member::ALL.into_iter().zip(readings).map(|(member, mib)| {
+        let growth = mib
+            .last()
+            .zip(mib.get(1))
+            .map_or(f64::NAN, |(last, second)| last - second);
+        let bar =
+            format!("{mib:.1?} MiB after {COMMIT_COUNTS:?} commits (target {GROWTH_TARGET_MIB})");
+        let name = format!("{}, growth from 100 to 1,000 commits", member.name());
+        BenchCase {
+            details: json!({ "commits": COMMIT_COUNTS, "resident_mib": mib }),
+            ..case(&name, growth, None, (&bar, growth < GROWTH_TARGET_MIB))
+        }
+    });
+    Ok(cases.collect())
 }
 
 /// A sample is indexed by role, and then holds Tandem's usage and the peer's.

@@ -6,6 +6,7 @@
 //!                  ├─ network   delay, loss, duplication, partitions
 //!                  ├─ disks     lost unsynced writes, latency, no space
 //!                  ├─ fault     the fault schedule
+//!                  ├─ detector  the failure detector, with late and false verdicts
 //!                  ├─ policy    the forced-quorum policy, on simulated inputs
 //!                  ├─ workload  commits, roles, port blocks, sessions
 //!                  └─ invariant the checks
@@ -16,6 +17,7 @@
 
 pub mod campaign;
 pub mod clock;
+mod detector;
 pub mod disk;
 pub mod fault;
 pub mod invariant;

@@ -220,11 +220,7 @@ impl Member {
             runtime,
             subsystem,
         });
-        if let Some(process) = self
-            .process
-            .as_ref()
-            .filter(|_| settings.topology == Topology::Exchange)
-        {
+        if let (Some(process), Topology::Exchange) = (&self.process, settings.topology) {
             let cluster = process.cluster.clone();
             process.spawn(async move {
                 loop {
@@ -402,6 +398,7 @@ pub(crate) fn limits(snapshot_interval: u64, batch: Option<usize>) -> Limits {
     let usual = Limits::default();
     Limits {
         snapshot_interval,
+        control_snapshot_interval: snapshot_interval,
         batch: batch.unwrap_or(usual.batch),
         ..usual
     }

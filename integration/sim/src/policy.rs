@@ -82,7 +82,7 @@ impl Policies {
             for action in machine.handle(Event::Sample(facts), at) {
                 match action {
                     Action::ForceQuorum { .. } => {
-                        orders.push(OperatorAction::ForceQuorumByPolicy(member.id))
+                        orders.push(OperatorAction::ForceQuorumByPolicy(member.id));
                     }
                     Action::Report(_) => {}
                 }

@@ -15,7 +15,10 @@ fn same_seed_produces_an_identical_trace() {
         };
         let first = history(11);
         assert_eq!(history(11), first, "{topology}");
-        assert_ne!(history(12), first, "{topology}");
+        // Seed 12 has a failure detector and quiet groups.
+        let quiet = history(12);
+        assert_eq!(history(12), quiet, "{topology}");
+        assert_ne!(quiet, first, "{topology}");
         assert!(first.1.lines().count() > 1_000, "{topology}");
     }
 }

@@ -1,5 +1,6 @@
 //! End-to-end tests of the `tandem` binary in network namespaces. They need no root and no packages.
 
+mod actors;
 mod address_sets;
 mod addresses;
 mod automatic_quorum;
@@ -23,6 +24,7 @@ mod golden;
 mod groups;
 mod health;
 mod icmp_errors;
+mod idle;
 mod interface;
 mod invalid_requests;
 mod links;
@@ -55,6 +57,7 @@ use lab::harness::{self, Suite};
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
 const SUITES: &[Suite] = &[
+    ("actors", actors::CASES),
     ("address_sets", address_sets::CASES),
     ("addresses", addresses::CASES),
     ("backup", backup::CASES),
@@ -79,6 +82,7 @@ const SUITES: &[Suite] = &[
     ("groups", groups::CASES),
     ("health", health::CASES),
     ("icmp_errors", icmp_errors::CASES),
+    ("idle", idle::CASES),
     ("interface", interface::CASES),
     ("links", links::CASES),
     ("management", management::CASES),

@@ -121,7 +121,7 @@ fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbo
     const DAMAGES: [(&str, &str, Damage); 4] = [
         ("flipped data", SLED_DATA_FILE, |bytes| flip(bytes)),
         ("data without its tail", SLED_DATA_FILE, |bytes| {
-            bytes.truncate(3_000)
+            bytes.truncate(3_000);
         }),
         ("all cut in half", "", |bytes| {
             bytes.truncate(bytes.len() / 2);

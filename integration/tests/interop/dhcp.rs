@@ -3,6 +3,7 @@
 mod client;
 mod clocks;
 mod daemons;
+mod options;
 pub(crate) mod programs;
 mod server;
 mod storage;
@@ -25,9 +26,10 @@ use self::clocks::{
     an_expired_copy_of_the_wan_lease_keeps_its_sessions, clock_steps_change_no_lease,
 };
 use self::daemons::{
-    a_crash_loop_is_a_steady_fault, dns_outlasts_the_lease_that_named_the_resolver,
-    hung_daemons_restart_and_a_dead_resolver_is_reported,
+    a_crash_loop_is_a_steady_fault, a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported,
+    dns_outlasts_the_lease_that_named_the_resolver,
 };
+use self::options::a_server_without_dnsmasq_sends_every_kind_of_option;
 use self::programs::Dhclient;
 use self::server::{
     a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts,
@@ -41,6 +43,7 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
+    case!(a_server_without_dnsmasq_sends_every_kind_of_option),
     case!(two_active_nodes_lease_no_address_twice),
     case!(a_node_with_an_old_or_damaged_file_leases_no_address_twice),
     case!(a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts),
@@ -49,7 +52,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_colliding_lease_is_refused_and_a_new_address_is_applied),
     case!(clock_steps_change_no_lease),
     case!(an_expired_copy_of_the_wan_lease_keeps_its_sessions).slow(),
-    case!(hung_daemons_restart_and_a_dead_resolver_is_reported),
+    case!(a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported),
     case!(a_crash_loop_is_a_steady_fault).slow(),
     case!(dns_outlasts_the_lease_that_named_the_resolver).slow(),
     case!(full_disks_stop_no_lease),

@@ -190,7 +190,7 @@ fn execute_request(
             pair.start_with_command(member, command)?;
         }
         ("start-previous", _) => {
-            pair.start_with_command(member, Command::new(release::FIRST.program()?))?
+            pair.start_with_command(member, Command::new(release::FIRST.program()?))?;
         }
         ("hasten", Member::Witness) => {
             *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);

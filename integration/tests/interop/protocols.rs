@@ -152,12 +152,9 @@ fn last_sweep(reply: &Value) -> Result<&Value> {
 }
 
 fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
-    let (mut pair, first, provider) = start_with_provider(
-        sandbox,
-        &[BGP, BGP_V6, STATIC],
-        software,
-        ProviderProtocols::Bgp,
-    )?;
+    let parts = [BGP, BGP_V6, STATIC];
+    let (mut pair, first, provider) =
+        start_with_provider(sandbox, &parts, software, ProviderProtocols::Bgp)?;
     let second = first.other();
     pair.wait_for_convergence(first, 1)?;
     provider.wait_for_route("192.0.2.0/24 ")?;

@@ -1,12 +1,11 @@
 //! The lease file: a magic string, a version byte, the table and its timers in postcard, and a
 //! CRC-32 of all that. Older builds write no timers, and ignore them.
 
-use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use nix::unistd::{AccessFlags, access};
+use runtime::files::{self, Readers};
 use serde::{Deserialize, Serialize};
 
 use crate::table::Durable;
@@ -128,16 +127,9 @@ pub(crate) fn may_be_outdated(path: &Path) -> bool {
 /// Replaces the file atomically and syncs it.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(temporary, path)?;
-    File::open(path.with_file_name("."))?.sync_all()
+    // `may_be_outdated` relies on the temporary file that a failed write leaves.
+    files::write_new(&temporary, Readers::Owner, |file| file.write_all(bytes))?;
+    Ok(files::rename(&temporary, path)?)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 
 use std::net::IpAddr;
 
-use runtime::watch;
 use wire::{Frame, Payload};
 
 pub(crate) const DNS_PORT: u16 = 53;
@@ -39,42 +38,38 @@ pub(crate) struct Answers {
 }
 
 /// Observes the frames between the data plane and the DNS forwarder.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct DnsTraffic {
-    answers: watch::Sender<Answers>,
-    has_replied: watch::Sender<bool>,
+    answers: Answers,
+    has_replied: bool,
 }
 
 impl DnsTraffic {
     /// Notes a frame for the forwarder.
-    pub fn inbound(&self, frame: &[u8]) {
-        let Some((resolver, code, question)) = response(frame) else {
-            return;
-        };
-        self.answers.send_modify(|answers| {
-            if matches!(code, NOERROR | NXDOMAIN) {
-                answers.resolved = Some(resolver);
-                answers.has_resolved_probe |= question.starts_with(ROOT_QUESTION);
-            } else {
-                answers.refused = Some(resolver);
+    pub fn inbound(&mut self, frame: &[u8]) {
+        match response(frame) {
+            Some((resolver, NOERROR | NXDOMAIN, question)) => {
+                self.answers.resolved = Some(resolver);
+                self.answers.has_resolved_probe |= question.starts_with(ROOT_QUESTION);
             }
-        });
-    }
-
-    /// Notes a frame from the forwarder.
-    pub fn outbound(&self, frame: &[u8]) {
-        if response(frame).is_some() {
-            self.has_replied.send(true);
+            Some((resolver, ..)) => self.answers.refused = Some(resolver),
+            None => {}
         }
     }
 
-    pub(crate) fn take_answers(&self) -> Answers {
-        Answers::clone(&self.answers.replace(Answers::default()))
+    /// Notes a frame from the forwarder.
+    pub fn outbound(&mut self, frame: &[u8]) {
+        self.has_replied |= response(frame).is_some();
+    }
+
+    /// The resolvers' answers since the last call.
+    pub(crate) fn take_answers(&mut self) -> Answers {
+        std::mem::take(&mut self.answers)
     }
 
     /// Whether the forwarder has answered a client since the last call.
-    pub(crate) fn take_has_replied(&self) -> bool {
-        *self.has_replied.replace(false)
+    pub(crate) fn take_has_replied(&mut self) -> bool {
+        std::mem::take(&mut self.has_replied)
     }
 }
 

@@ -95,14 +95,14 @@ impl<'a> Request<'a> {
     }
 
     /// The assignment that the peer must make before [`Request::decide`] can grant this request.
-    pub(crate) fn claim(self, table: &Table) -> Option<(Ipv4Addr, Host)> {
+    pub(crate) fn claim(&self, table: &Table) -> Option<(Ipv4Addr, Host)> {
         let is_request = self.message.kind() == Some(Kind::REQUEST);
         let address = self.address();
         (is_request
             && table.is_synchronized
             && !self.needs_probe(table, address)
             && self.availability(table, address) == Availability::Unknown)
-            .then_some((address, self.host))
+            .then(|| (address, self.host.clone()))
     }
 
     pub(crate) fn decide(&self, table: &mut Table, offers: &mut Offers) -> Decision {

@@ -1,228 +1,298 @@
-//! Starts the tasks of the services, and dispatches frames to them.
+//! The DHCP actor. It owns the lease table, and runs the servers, relay agents and clients.
+//!
+//! It never waits for the disk or the peer. A reply that needs either is parked in the [`Store`].
 
 mod clients;
 mod context;
-mod forwarder;
 mod servers;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::time::Duration;
 
-use config::valid::LeasedAddress;
-use runtime::mailbox::{MailboxSender, mailbox};
-use runtime::{Clock, Subsystem, watch};
-use types::{DropReason, Giid, MacAddr};
+use runtime::actor::{Actor, Event};
+use runtime::{Clock, Mailbox, watch};
+use tokio::sync::oneshot;
+use types::{DropReason, Giid, Instant, MacAddr};
 use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
 
+use self::clients::Clients;
 use self::context::Context;
+use self::servers::{HeldAck, Received, Servers};
 use crate::datagram::Incoming;
-use crate::network::{Network, Task};
+use crate::handle::Leases;
+use crate::network::{Input, Network};
 use crate::plan::Plan;
-use crate::relay;
-use crate::status::{self, Fault, Granted, Status};
-use crate::store::Store;
-use crate::table::{Acknowledgement, Share, Update};
+use crate::status::{self, Granted, Status};
+use crate::store::{DiskResult, Store};
+use crate::table::{Acknowledgement, Update};
+use crate::time::Now;
+use crate::{forwarder, relay};
 
-/// Messages that may wait for the server or the clients. Further ones are dropped as `queue-full`.
-const QUEUE_LEN: usize = 1_024;
+/// How often a node with leases checks their timers, the carriers and the wall clock.
+const TICK: Duration = Duration::from_secs(1);
 /// How often the timers in an unchanged lease file are updated. A reboot resumes from them.
 const REFRESH_MS: u64 = 600_000;
+/// Replies that may wait for the disk or the peer. Further requests are dropped as `queue-full`.
+const MAX_PARKED: usize = 2_048;
 
-/// The current leases of the DHCP clients.
-pub type Leases = BTreeMap<Giid, LeasedAddress>;
-
-/// Settings that do not change while the node runs.
-pub struct Settings {
-    /// The dnsmasq executable.
-    pub program: PathBuf,
-    /// The lease file.
-    pub file: PathBuf,
-    /// Whether the router is new or restored, so that a missing file is no fault.
-    pub is_new: bool,
+/// A call of a [`Handle`](crate::Handle) method.
+pub(crate) enum Call {
+    NextUpdate(oneshot::Sender<Update>),
+    Exchanged(Option<Acknowledgement>, oneshot::Sender<bool>),
+    Merge(Update, oneshot::Sender<Acknowledgement>),
+    Granted(oneshot::Sender<Vec<Granted>>),
 }
 
-/// Access to the running services.
-pub struct Handle<N> {
-    context: Arc<Context<N>>,
-    servers: MailboxSender<(Giid, Incoming)>,
-    clients: MailboxSender<(Giid, Incoming)>,
-    leases: watch::Receiver<Leases>,
+pub(crate) enum Message {
+    Input(Input),
+    Call(Call),
+    Disk(DiskResult),
 }
 
-/// Loads the lease file and starts the services, which follow `plan`.
-pub fn start<N: Network>(
-    settings: Settings,
-    plan: watch::Receiver<Plan>,
-    network: N,
-    clock: Clock,
-    subsystem: &mut Subsystem,
-) -> Handle<N> {
-    let store = Store::open(settings.file, settings.is_new, &plan.get(), clock);
-    let context = Arc::new(Context {
-        network: Arc::new(network),
-        plan,
-        clock,
-        store,
-        last_resolvers: watch::Sender::default(),
-        program: settings.program,
-        status: watch::Sender::default(),
-    });
-    let ((servers, requests), (clients, replies)) = (mailbox(QUEUE_LEN), mailbox(QUEUE_LEN));
-    let (publisher, leases) = watch::channel(Leases::new());
-    let tasks: [(_, Task); 4] = [
-        (
-            "dhcp server",
-            Box::pin(servers::run(Arc::clone(&context), requests)),
-        ),
-        (
-            "dhcp client",
-            Box::pin(clients::run(Arc::clone(&context), replies, publisher)),
-        ),
-        ("dhcp leases", Box::pin(replicate(Arc::clone(&context)))),
-        (
-            "dns forwarder",
-            Box::pin(forwarder::run(Arc::clone(&context))),
-        ),
-    ];
-    for (name, task) in tasks {
-        let mut shutdown = subsystem.shutdown();
-        subsystem.spawn(name, async move {
-            // Cancel safe: the effect is that of a crash, which the lease file survives.
-            tokio::select! {
-                () = task => {}
-                () = shutdown.requested() => {}
+/// Work that waits for the disk or the peer.
+pub(crate) enum Parked {
+    /// A request for an address that the peer must assign.
+    Claim(Box<Received>),
+    Ack(Box<HeldAck>),
+    Update(Update, oneshot::Sender<Update>),
+    Answer(Acknowledgement, oneshot::Sender<Acknowledgement>),
+}
+
+/// The actor's snapshots.
+#[derive(Clone, Default)]
+pub(crate) struct Outputs {
+    pub(crate) plan: watch::Sender<Plan>,
+    pub(crate) status: watch::Sender<Status>,
+    pub(crate) leases: watch::Sender<Leases>,
+    pub(crate) last_resolvers: watch::Sender<Vec<IpAddr>>,
+    /// The hosts file for the DNS forwarder.
+    pub(crate) hosts: watch::Sender<String>,
+}
+
+pub(crate) struct Service<N> {
+    context: Context<N>,
+    servers: Servers,
+    clients: Clients,
+    calls: Mailbox<Call>,
+    outputs: Outputs,
+    tick_at: Instant,
+    /// When the timers in the lease file were last updated.
+    refreshed: Now,
+}
+
+impl<N: Network> Actor for Service<N> {
+    type Message = Message;
+
+    async fn receive(&mut self) -> Option<Message> {
+        // Cancel safe: all three branches are.
+        tokio::select! {
+            input = self.context.network.next() => Some(Message::Input(input)),
+            Some(call) = self.calls.next() => Some(Message::Call(call)),
+            Some(result) = self.context.store.disk_result() => Some(Message::Disk(result)),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let has_timers = self.context.plan.has_leases || self.context.store.write_error.is_some();
+        let tick_at = has_timers.then_some(self.tick_at);
+        tick_at.into_iter().chain(self.servers.deadline()).min()
+    }
+
+    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+        let mut disk_result = None;
+        match event {
+            Event::Started | Event::Message(Message::Input(Input::Configuration)) => {
+                self.replan();
+                self.tick();
             }
-        });
-    }
-    Handle {
-        context,
-        servers,
-        clients,
-        leases,
+            Event::Deadline => {
+                self.servers.poll_probes(&mut self.context);
+                if now >= self.tick_at {
+                    self.tick();
+                }
+            }
+            Event::Message(Message::Input(Input::Interfaces)) => self.poll_clients(),
+            Event::Message(Message::Input(Input::Frame(interface, frame))) => {
+                self.dispatch(interface, &frame);
+            }
+            Event::Message(Message::Call(call)) => self.answer(call),
+            Event::Message(Message::Disk(result)) => disk_result = Some(result),
+        }
+        let now = self.context.now();
+        for parked in self.context.store.poll_disk(disk_result, now) {
+            self.resume(parked);
+        }
+        let Context { status, store, .. } = &mut self.context;
+        status.is_synchronized = store
+            .replication
+            .get()
+            .then_some(store.table.is_synchronized);
+        status.is_incomplete = store.table.is_incomplete(now.ms);
+        status.write_error.clone_from(&store.write_error);
+        self.outputs.status.send_if_changed(status.clone());
     }
 }
 
-/// Sends changes to the peer once a second. Empty updates detect a peer that has restarted.
-async fn replicate<N: Network>(context: Arc<Context<N>>) {
-    let mut refreshed = context.now();
-    loop {
-        let (plan, now) = (context.plan(), context.now());
-        let mut table = context.store.table.lock().await;
-        table.set_share(plan.share);
-        table.prune(|ip| plan.served.iter().any(|it| it.contains(&ip)), now.ms);
+impl<N: Network> Service<N> {
+    pub(crate) fn new(
+        network: N,
+        store: Store<Parked>,
+        calls: Mailbox<Call>,
+        outputs: Outputs,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            context: Context {
+                network,
+                plan: outputs.plan.get(),
+                clock,
+                store,
+                status: Status::default(),
+            },
+            servers: Servers::default(),
+            clients: Clients::default(),
+            calls,
+            outputs,
+            tick_at: Instant::START,
+            refreshed: Now::read(clock),
+        }
+    }
+
+    fn replan(&mut self) {
+        let context = &mut self.context;
+        context.plan = context.network.replan(&self.outputs.last_resolvers.get());
+        if context.plan != self.outputs.plan.get() {
+            self.outputs.plan.send_shared(context.plan.clone());
+        }
+        let released = context.store.apply(&context.plan);
+        self.after_peer(released);
+    }
+
+    fn tick(&mut self) {
+        self.tick_at = self.context.clock.next_tick(TICK);
+        self.poll_clients();
+        self.servers.clear_exhausted(&mut self.context);
+        let now = self.context.now();
+        let Context { plan, store, .. } = &mut self.context;
+        let is_served = |ip| plan.served.iter().any(|it| it.contains(&ip));
+        store.table.prune(is_served, now.ms);
         if plan.has_leases
-            && (now.ms >= refreshed.ms + REFRESH_MS || now.has_stepped_since(refreshed))
+            && (now.ms >= self.refreshed.ms + REFRESH_MS || now.has_stepped_since(self.refreshed))
         {
-            table.set_saved(false);
-            refreshed = now;
+            store.table.set_saved(false);
+            self.refreshed = now;
         }
-        drop(table);
-        let replicates = plan.has_leases && plan.share != Share::All;
-        if replicates {
-            context.store.push(&*context.network, Vec::new()).await;
+        store.save(None);
+        if !plan.forwarders.is_empty() {
+            let hosts = forwarder::hosts(plan, status::granted(plan, &store.table, now));
+            self.outputs.hosts.send_if_changed(hosts);
         }
-        context.store.save().await;
-        let table = context.store.table.lock().await;
-        context.status.send_modify(|status| {
-            status.is_synchronized = replicates.then_some(table.is_synchronized);
-            status.is_incomplete = table.is_incomplete(now.ms);
-        });
-        drop(table);
-        context.tick(&plan).await;
     }
-}
 
-impl<N: Network> Handle<N> {
-    /// Takes a frame for UDP port 67 or 68 that arrived on `interface`.
-    pub fn deliver(&self, interface: Giid, frame: &[u8]) {
-        let (context, plan) = (&self.context, self.context.plan());
+    fn poll_clients(&mut self) {
+        let (leases, resolvers) = self.clients.poll(&mut self.context);
+        if *self.outputs.leases.get() != leases {
+            tracing::info!(?leases, "DHCP client leases changed");
+            self.outputs.leases.send(leases);
+        }
+        if self.outputs.last_resolvers.send_if_changed(resolvers) {
+            self.replan();
+        }
+    }
+
+    fn dispatch(&mut self, interface: Giid, frame: &[u8]) {
+        let context = &mut self.context;
         let Some(incoming) = Incoming::parse(frame) else {
             return context.network.count_drop(DropReason::Malformed);
         };
-        context.count(interface, |it| it.received += 1);
-        let queue = match (incoming.dst_port, incoming.message.is_reply) {
-            (CLIENT_PORT, true) => &self.clients,
-            (SERVER_PORT, false) if plan.servers.contains_key(&interface) => &self.servers,
-            (SERVER_PORT, _) if self.relay(&plan, interface, &incoming) => return,
-            _ => return context.count(interface, |it| it.ignored += 1),
-        };
-        if queue.offer((interface, incoming)).is_err() {
-            context.network.count_drop(DropReason::QueueFull);
+        context.counters(interface).received += 1;
+        match (incoming.dst_port, incoming.message.is_reply) {
+            (CLIENT_PORT, true) => {
+                let leases = self.outputs.leases.get();
+                self.clients.receive(context, &leases, interface, &incoming);
+                self.poll_clients();
+            }
+            (SERVER_PORT, false) if context.plan.servers.contains_key(&interface) => {
+                if context.store.waiting() < MAX_PARKED {
+                    self.servers.receive(context, interface, incoming.message);
+                } else {
+                    context.network.count_drop(DropReason::QueueFull);
+                }
+            }
+            (SERVER_PORT, _) if relay(context, interface, &incoming) => {}
+            _ => context.counters(interface).ignored += 1,
         }
     }
 
-    /// Returns whether the message was passed on.
-    fn relay(&self, plan: &Plan, interface: Giid, incoming: &Incoming) -> bool {
-        let network = &self.context.network;
-        if incoming.message.is_reply {
-            let found = plan.relays.iter().find_map(|(giid, it)| {
-                Some((
-                    *giid,
-                    relay::to_client(it, incoming.src, &incoming.message)?,
-                ))
-            });
-            return found
-                .inspect(|(giid, reply)| self.context.send(*giid, reply))
-                .is_some();
+    /// Handles a call. A reply to a caller that has given up is dropped.
+    fn answer(&mut self, call: Call) {
+        let now = self.context.now();
+        let Context { plan, store, .. } = &mut self.context;
+        match call {
+            Call::NextUpdate(reply) => {
+                let update = store.update(now);
+                store.save(Some(Parked::Update(update, reply)));
+            }
+            Call::Exchanged(answer, reply) => {
+                let (is_up_to_date, released) = store.exchanged(answer, now);
+                let _may_be_gone = reply.send(is_up_to_date);
+                self.after_peer(released);
+            }
+            Call::Merge(update, reply) => {
+                if store.waiting() < 2 * MAX_PARKED
+                    && let Some(answer) = store.table.receive(&update, now)
+                {
+                    store.save(Some(Parked::Answer(answer, reply)));
+                    self.poll_clients();
+                }
+            }
+            Call::Granted(reply) => drop(reply.send(status::granted(plan, &store.table, now))),
         }
-        let requests = plan
-            .relays
-            .get(&interface)
-            .map(|it| relay::to_servers(it, &incoming.message))
-            .unwrap_or_default();
-        for frame in requests
+    }
+
+    /// Continues the work that has waited for the peer. An ACK also needs this node's disk.
+    fn after_peer(&mut self, released: Vec<Parked>) {
+        for parked in released {
+            if matches!(parked, Parked::Claim(_)) {
+                self.resume(parked);
+            } else {
+                self.context.store.save(Some(parked));
+            }
+        }
+    }
+
+    fn resume(&mut self, parked: Parked) {
+        match parked {
+            Parked::Claim(request) => self.servers.decide(&mut self.context, *request, false),
+            Parked::Ack(ack) => ack.send(&mut self.context),
+            Parked::Update(update, reply) => drop(reply.send(update)),
+            Parked::Answer(answer, reply) => drop(reply.send(answer)),
+        }
+    }
+}
+
+/// Returns whether the message was passed on.
+fn relay(context: &mut Context<impl Network>, interface: Giid, incoming: &Incoming) -> bool {
+    let (relays, message) = (&context.plan.relays, &incoming.message);
+    if message.is_reply {
+        let found = relays
             .iter()
-            .filter_map(|it| it.frame(MacAddr::PUNT_INTERFACE))
-        {
-            network.route(&frame);
-        }
-        !requests.is_empty()
+            .find_map(|(giid, it)| Some((*giid, relay::to_client(it, incoming.src, message)?)));
+        return found
+            .map(|(giid, reply)| context.send(giid, &reply))
+            .is_some();
     }
-
-    /// Merges and saves an update from the peer.
-    pub async fn receive(&self, update: &Update) -> Option<Acknowledgement> {
-        self.context.store.receive(update).await
+    let requests = relays
+        .get(&interface)
+        .map(|it| relay::to_servers(it, message));
+    let requests = requests.unwrap_or_default();
+    for frame in requests
+        .iter()
+        .filter_map(|it| it.frame(MacAddr::PUNT_INTERFACE))
+    {
+        context.network.route(&frame);
     }
-
-    /// The addresses that belong in the running configuration.
-    pub fn leases(&self) -> watch::Receiver<Leases> {
-        self.leases.clone()
-    }
-
-    /// The resolvers of each client's last lease, even if that has ended, for [`Plan::new`].
-    pub fn last_resolvers(&self) -> watch::Receiver<Vec<IpAddr>> {
-        self.context.last_resolvers.subscribe()
-    }
-
-    /// The current plan.
-    pub fn plan(&self) -> Arc<Plan> {
-        self.context.plan()
-    }
-
-    /// A snapshot of the services.
-    pub fn status(&self) -> Status {
-        self.context.status.cloned()
-    }
-
-    /// Whether a resolver has answered since this node's DNS forwarder began to serve; `None` while it does not.
-    pub fn has_resolver_answered(&self) -> Option<bool> {
-        self.context.status.get().has_resolver_answered
-    }
-
-    /// The current alarm conditions.
-    pub fn faults(&self) -> Vec<Fault> {
-        let write_error = self.context.store.write_error.cloned();
-        self.context.status.get().faults(&self.plan(), write_error)
-    }
-
-    /// The unexpired leases of the servers.
-    pub async fn granted(&self) -> Vec<Granted> {
-        status::granted(
-            &self.plan(),
-            &*self.context.store.table.lock().await,
-            self.context.now(),
-        )
-    }
+    !requests.is_empty()
 }

@@ -10,8 +10,8 @@ use crate::plan::Plan;
 use crate::table::Table;
 use crate::time::Now;
 
-/// A snapshot of the DHCP and DNS services.
-#[derive(Clone, Debug, Default)]
+/// A snapshot of the DHCP services.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Status {
     /// Whether new leases reach the peer; `None` if there is nothing to replicate.
     pub is_synchronized: Option<bool>,
@@ -19,17 +19,23 @@ pub struct Status {
     pub counters: BTreeMap<Giid, Counters>,
     /// The state of the DHCP client on each interface.
     pub clients: BTreeMap<Giid, ClientStatus>,
-    pub(crate) dhcp_error: Option<String>,
-    pub(crate) dns_error: Option<String>,
-    pub(crate) resolver_error: Option<String>,
-    pub(crate) has_resolver_answered: Option<bool>,
+    pub(crate) write_error: Option<String>,
     pub(crate) is_incomplete: bool,
     /// When a client last found no free address, if that was recent.
     pub(crate) exhausted_ms: BTreeMap<Giid, u64>,
 }
 
+/// A snapshot of the DNS forwarder.
+#[derive(Default, Eq, PartialEq)]
+pub(crate) struct DnsStatus {
+    /// Why dnsmasq cannot provide the service.
+    pub(crate) error: Option<String>,
+    pub(crate) resolver_error: Option<String>,
+    pub(crate) has_resolver_answered: Option<bool>,
+}
+
 /// The DHCP message counters of one interface.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counters {
     /// Messages received on the interface.
     pub received: u64,
@@ -40,7 +46,7 @@ pub struct Counters {
 }
 
 /// The state of a DHCP client.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ClientStatus {
     /// A state of RFC 2131; `None` on the standby or without a link.
     pub state: Option<&'static str>,
@@ -79,62 +85,45 @@ pub struct Fault {
     pub message: String,
 }
 
-impl Status {
-    pub(crate) fn faults(&self, plan: &Plan, write_error: Option<String>) -> Vec<Fault> {
-        let mut faults = Vec::new();
-        let mut add = |kind, subject: &str, message| {
-            faults.push(Fault {
-                kind,
-                subject: subject.to_owned(),
-                message,
-            });
-        };
-        for (service, error) in [("DHCP", &self.dhcp_error), ("DNS", &self.dns_error)] {
-            if let Some(error) = error {
-                add(
-                    "dnsmasq-down",
-                    service,
-                    format!("{service} is not served: {error}"),
-                );
-            }
-        }
-        if let Some(error) = &self.resolver_error {
-            add("dns-no-resolver", "DNS", error.clone());
-        }
-        if let Some(error) = write_error.filter(|_| plan.has_leases) {
-            add(
-                "dhcp-lease-file",
-                "",
-                format!("{error}; this node keeps new leases in memory"),
-            );
-        } else if self.is_incomplete && !plan.servers.is_empty() {
-            add("dhcp-lease-file", "", "the lease file was lost; only ARP probes protect its leases until the other node answers".to_owned());
-        }
-        for name in self.exhausted_ms.keys().map(|it| plan.name(*it)) {
-            add(
-                "dhcp-pool-exhausted",
-                &name,
-                format!("a client on {name} found no free address"),
-            );
-        }
-        for (interface, client) in &self.clients {
-            if client.state.is_some() && client.lease.is_none() {
-                let (name, reason) = (
-                    plan.name(*interface),
-                    client
-                        .refusal
-                        .as_deref()
-                        .unwrap_or("no server has granted one"),
-                );
-                add(
-                    "dhcp-no-lease",
-                    &name,
-                    format!("{name} has no DHCP lease: {reason}"),
-                );
-            }
-        }
-        faults
+/// The current alarm conditions.
+pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    let mut add = |kind, subject: &str, message| {
+        faults.push(Fault {
+            kind,
+            subject: subject.to_owned(),
+            message,
+        });
+    };
+    if let Some(error) = &dns.error {
+        add("dnsmasq-down", "DNS", format!("DNS is not served: {error}"));
     }
+    if let Some(error) = &dns.resolver_error {
+        add("dns-no-resolver", "DNS", error.clone());
+    }
+    if let Some(error) = dhcp.write_error.as_ref().filter(|_| plan.has_leases) {
+        let message = format!("{error}; this node keeps new leases in memory");
+        add("dhcp-lease-file", "", message);
+    } else if dhcp.is_incomplete && !plan.servers.is_empty() {
+        let message = "the lease file was lost; only ARP probes protect its leases until the other node answers";
+        add("dhcp-lease-file", "", message.to_owned());
+    }
+    for name in dhcp.exhausted_ms.keys().map(|it| plan.name(*it)) {
+        let message = format!("a client on {name} found no free address");
+        add("dhcp-pool-exhausted", &name, message);
+    }
+    for (interface, client) in &dhcp.clients {
+        if client.state.is_some() && client.lease.is_none() {
+            let (name, refusal) = (plan.name(*interface), client.refusal.as_deref());
+            let reason = refusal.unwrap_or("no server has granted one");
+            add(
+                "dhcp-no-lease",
+                &name,
+                format!("{name} has no DHCP lease: {reason}"),
+            );
+        }
+    }
+    faults
 }
 
 /// The unexpired leases of the servers in `plan`.

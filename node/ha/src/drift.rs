@@ -46,13 +46,6 @@ pub struct TableEquality {
     pub verified_ago: Option<Duration>,
 }
 
-impl TableEquality {
-    /// Whether any shard has a confirmed difference.
-    pub const fn is_different(&self) -> bool {
-        self.different > 0
-    }
-}
-
 /// Compares the digests of two session tables across successive samples.
 #[derive(Clone, Debug)]
 pub struct DriftMonitor {
@@ -106,7 +99,7 @@ impl DriftMonitor {
                 };
                 match precision {
                     Precision::InFlight if shard.unchanged_mismatches < MISMATCH_SAMPLES => {
-                        equality.moving += 1
+                        equality.moving += 1;
                     }
                     Precision::InFlight | Precision::Exact => equality.different += 1,
                 }
@@ -203,11 +196,6 @@ impl DifferenceCounts {
             Difference::Newer => self.newer += 1,
             Difference::Unknown => self.unknown += 1,
         }
-    }
-
-    /// The total number of differing sessions.
-    pub const fn sum(&self) -> u64 {
-        self.missing + self.older + self.newer + self.unknown
     }
 }
 

@@ -52,7 +52,7 @@ pub enum QuorumLossPolicy {
     },
 }
 
-/// Inputs to the force-quorum decision, sampled ten times a second.
+/// Inputs to the force-quorum decision, sampled ten times a second while the quorum or the peer is missing.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct QuorumFacts {
     /// Whether the control group has a quorum.
@@ -115,19 +115,6 @@ impl ForceQuorumMachine {
     /// The latest decision.
     pub const fn verdict(&self) -> &QuorumDecision {
         &self.verdict
-    }
-
-    /// When the decision may change through time alone. The next sample is due by then.
-    pub fn next_deadline(&self) -> Option<Instant> {
-        let lacking_since = self.no_quorum_since?;
-        let grace_ends_at = lacking_since + ELECTION_GRACE;
-        match self.policy {
-            QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze => Some(grace_ends_at),
-            QuorumLossPolicy::Survive { hold } => {
-                let held = self.silent_since? + hold;
-                Some(grace_ends_at.max(held))
-            }
-        }
     }
 
     /// Processes a sample, and returns the actions to perform.

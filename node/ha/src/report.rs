@@ -93,13 +93,6 @@ pub struct Repairs {
     pub full: u64,
 }
 
-impl Repairs {
-    /// The total number of successful repairs.
-    pub const fn sum(&self) -> u64 {
-        self.installed + self.removed + self.republished + self.removals_republished
-    }
-}
-
 /// Session replication statistics for one direction: to or from the state group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DirectionStats {

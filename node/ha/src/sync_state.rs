@@ -109,85 +109,97 @@ mod tests {
 
     #[test]
     fn table_stays_complete_when_a_peer_joins() {
-        let mut judge = SyncStateTracker::default();
+        let mut tracker = SyncStateTracker::default();
         let alone = SyncFacts {
             peer: PeerReachability::None,
             ..IN_SYNC
         };
-        judge.update(alone, at(0));
-        assert_eq!(judge.update(alone, at(5)), SessionSyncState::Complete);
-        assert_eq!(judge.update(IN_SYNC, at(6)), SessionSyncState::Complete);
+        tracker.update(alone, at(0));
+        assert_eq!(tracker.update(alone, at(5)), SessionSyncState::Complete);
+        assert_eq!(tracker.update(IN_SYNC, at(6)), SessionSyncState::Complete);
     }
 
     #[test]
     fn table_settles_once_after_the_peer_is_removed() {
-        let mut judge = SyncStateTracker::default();
+        let mut tracker = SyncStateTracker::default();
         let standby = SyncFacts {
             active: false,
             ..IN_SYNC
         };
-        judge.update(standby, at(0));
+        tracker.update(standby, at(0));
         // The active node was removed, and this one takes over.
         let alone = SyncFacts {
             peer: PeerReachability::None,
             ..IN_SYNC
         };
-        assert_eq!(judge.update(alone, at(1)), SessionSyncState::CatchingUp);
-        assert_eq!(judge.update(alone, at(3)), SessionSyncState::Complete);
+        assert_eq!(tracker.update(alone, at(1)), SessionSyncState::CatchingUp);
+        assert_eq!(tracker.update(alone, at(3)), SessionSyncState::Complete);
         let without_state = SyncFacts {
             state_current: false,
             ..alone
         };
         assert_eq!(
-            judge.update(without_state, at(4)),
+            tracker.update(without_state, at(4)),
             SessionSyncState::Complete
         );
     }
 
     #[test]
     fn table_is_complete_only_two_seconds_after_a_takeover() {
-        let mut judge = SyncStateTracker::default();
+        let mut tracker = SyncStateTracker::default();
         let standby = SyncFacts {
             active: false,
             ..IN_SYNC
         };
-        assert_eq!(judge.update(standby, at(0)), SessionSyncState::CatchingUp);
-        assert_eq!(judge.update(IN_SYNC, at(10)), SessionSyncState::CatchingUp);
-        assert_eq!(judge.update(IN_SYNC, at(11)), SessionSyncState::CatchingUp);
-        assert_eq!(judge.update(IN_SYNC, at(12)), SessionSyncState::Complete);
+        assert_eq!(tracker.update(standby, at(0)), SessionSyncState::CatchingUp);
+        assert_eq!(
+            tracker.update(IN_SYNC, at(10)),
+            SessionSyncState::CatchingUp
+        );
+        assert_eq!(
+            tracker.update(IN_SYNC, at(11)),
+            SessionSyncState::CatchingUp
+        );
+        assert_eq!(tracker.update(IN_SYNC, at(12)), SessionSyncState::Complete);
     }
 
     #[test]
     fn healed_partition_restarts_the_settle_time() {
-        let mut judge = SyncStateTracker::default();
-        judge.update(IN_SYNC, at(0));
-        assert_eq!(judge.update(IN_SYNC, at(2)), SessionSyncState::Complete);
+        let mut tracker = SyncStateTracker::default();
+        tracker.update(IN_SYNC, at(0));
+        assert_eq!(tracker.update(IN_SYNC, at(2)), SessionSyncState::Complete);
         let cut_off = SyncFacts {
             peer: PeerReachability::Unreachable,
             state_current: false,
             ..IN_SYNC
         };
-        assert_eq!(judge.update(cut_off, at(3)), SessionSyncState::Severed);
+        assert_eq!(tracker.update(cut_off, at(3)), SessionSyncState::Severed);
         let received = SyncFacts {
             state_current: false,
             ..IN_SYNC
         };
-        assert_eq!(judge.update(received, at(9)), SessionSyncState::CatchingUp);
-        assert_eq!(judge.update(IN_SYNC, at(10)), SessionSyncState::CatchingUp);
-        assert_eq!(judge.update(IN_SYNC, at(12)), SessionSyncState::Complete);
+        assert_eq!(
+            tracker.update(received, at(9)),
+            SessionSyncState::CatchingUp
+        );
+        assert_eq!(
+            tracker.update(IN_SYNC, at(10)),
+            SessionSyncState::CatchingUp
+        );
+        assert_eq!(tracker.update(IN_SYNC, at(12)), SessionSyncState::Complete);
     }
 
     #[test]
     fn table_becomes_complete_with_a_dead_peer_and_a_quorum() {
-        let mut judge = SyncStateTracker::default();
+        let mut tracker = SyncStateTracker::default();
         // The witness and this node are a quorum.
         let with_witness = SyncFacts {
             peer: PeerReachability::Unreachable,
             ..IN_SYNC
         };
-        judge.update(with_witness, at(0));
+        tracker.update(with_witness, at(0));
         assert_eq!(
-            judge.update(with_witness, at(2)),
+            tracker.update(with_witness, at(2)),
             SessionSyncState::Complete
         );
     }

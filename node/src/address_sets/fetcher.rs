@@ -8,19 +8,18 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use config::fetched::copy::Origin;
 use forwarding::PuntHandle;
-use runtime::{Clock, watch};
+use runtime::{Clock, MailboxSender, watch};
 use session::policy::{RangeSet, address_key};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use types::Instant;
 
-use super::AddressSetTask;
 use super::download::download;
 use super::resolver::Resolver;
 use super::state::{Key, SetCopy, Source, State};
+use super::{Context, Message};
 use crate::local_services::ClientLink;
 
-const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The bounds of the pause after a failure, which doubles each time.
 const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
 /// The bounds of the time between two lookups of a name. Between them, its TTL applies.
@@ -32,47 +31,44 @@ const MAX_ADDRESSES_PER_NAME: usize = 256;
 const PARALLEL_DOWNLOADS: usize = 2;
 const PARALLEL_LOOKUPS: usize = 32;
 
-/// Starts and stops the thread. It never returns.
-pub(super) async fn supervise(task: &AddressSetTask) {
-    let state = &task.sets.state;
-    let should_run = || task.roles.is_active() && !state.get().sources.is_empty();
-    loop {
-        task.wait_for_sources().await;
-        if !should_run() {
-            tokio::time::sleep(ROLE_POLL_INTERVAL).await;
-            continue;
-        }
-        let (stop, stopped) = oneshot::channel::<()>();
-        let (done, ended) = oneshot::channel();
-        let (punt, shared, clock) = (task.punt.clone(), state.clone(), task.clock);
+/// The handle of the thread. Dropping it stops the thread.
+pub(super) struct FetcherThread {
+    stop: Option<oneshot::Sender<()>>,
+    ended: oneshot::Receiver<Result<()>>,
+}
+
+impl FetcherThread {
+    pub(super) fn start(
+        ctx: &Context,
+        state: watch::Receiver<State>,
+        owner: MailboxSender<Message>,
+    ) -> Self {
+        let ((stop, stopped), (done, ended)) = (oneshot::channel(), oneshot::channel());
+        let (punt, clock) = (ctx.punt.clone(), ctx.clock);
+        let body = move || drop(done.send(run(punt, state, owner, clock, stopped)));
         let thread = std::thread::Builder::new().name("address-sets".to_owned());
-        let started = thread.spawn(move || drop(done.send(run(punt, shared, clock, stopped))));
-        while !stop.is_closed() && should_run() {
-            tokio::time::sleep(ROLE_POLL_INTERVAL).await;
+        if let Err(error) = thread.spawn(body) {
+            tracing::warn!(%error, "cannot start the thread that fetches address-sets");
         }
-        drop(stop);
-        let result = match started {
-            Ok(_detached) => ended.await.unwrap_or_else(|error| Err(error.into())),
-            Err(error) => Err(error.into()),
-        };
-        if let Err(error) = result {
-            let error = format!("cannot open connections: {error:#}");
-            state.send_modify(|state| {
-                let keys = state.sources.keys().cloned();
-                state.outcomes = keys.map(|key| (key, Some(error.clone()))).collect();
-            });
-            tokio::time::sleep(RETRY.0).await;
-        }
-        if !should_run() {
-            state.send_modify(|it| it.outcomes.clear());
-        }
+        let stop = Some(stop);
+        Self { stop, ended }
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.stop = None;
+    }
+
+    /// Waits until the thread has ended. Cancel safe.
+    pub(super) async fn ended(&mut self) -> Result<()> {
+        (&mut self.ended).await.context("the thread has failed")?
     }
 }
 
 /// The body of the thread.
 fn run(
     punt: PuntHandle,
-    state: watch::Sender<State>,
+    state: watch::Receiver<State>,
+    owner: MailboxSender<Message>,
     clock: Clock,
     stopped: oneshot::Receiver<()>,
 ) -> Result<()> {
@@ -87,6 +83,7 @@ fn run(
                 servers: Vec::new(),
             },
             state,
+            owner,
             clock,
             downloads: Arc::new(Semaphore::new(PARALLEL_DOWNLOADS)),
             lookups: Arc::new(Semaphore::new(PARALLEL_LOOKUPS)),
@@ -102,7 +99,8 @@ fn run(
 #[derive(Clone)]
 struct Fetcher {
     resolver: Resolver,
-    state: watch::Sender<State>,
+    state: watch::Receiver<State>,
+    owner: MailboxSender<Message>,
     clock: Clock,
     downloads: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
@@ -111,25 +109,22 @@ struct Fetcher {
 impl Fetcher {
     /// Runs one task for each source, and restarts it when its settings or the resolvers change.
     async fn follow_sources(mut self) {
-        let mut changes = self.state.subscribe();
         let mut tasks = BTreeMap::<Key, (Source, JoinSet<()>)>::new();
-        loop {
-            {
-                let state = changes.get_and_update();
-                if state.resolvers != self.resolver.servers {
-                    self.resolver.servers.clone_from(&state.resolvers);
-                    tasks.clear();
-                }
-                tasks.retain(|key, (source, _)| state.sources.get(key) == Some(source));
-                for (key, source) in &state.sources {
-                    if !tasks.contains_key(key) {
-                        let mut task = JoinSet::new();
-                        task.spawn(self.clone().refresh(key.clone(), source.clone()));
-                        tasks.insert(key.clone(), (source.clone(), task));
-                    }
+        self.state.mark_changed();
+        while self.state.changed().await.is_ok() {
+            let state = self.state.get();
+            if state.resolvers != self.resolver.servers {
+                self.resolver.servers.clone_from(&state.resolvers);
+                tasks.clear();
+            }
+            tasks.retain(|key, (source, _)| state.sources.get(key) == Some(source));
+            for (key, source) in &state.sources {
+                if !tasks.contains_key(key) {
+                    let mut task = JoinSet::new();
+                    task.spawn(self.clone().refresh(key.clone(), source.clone()));
+                    tasks.insert(key.clone(), (source.clone(), task));
                 }
             }
-            let _the_sender_is_in_self = changes.changed().await;
         }
     }
 
@@ -147,12 +142,10 @@ impl Fetcher {
                 }
             };
             let error = result.as_ref().err().map(|it| format!("{it:#}"));
-            let has_changed = self.state.send_if_modified(|state| {
-                state.outcomes.insert(key.clone(), error.clone()).as_ref() != Some(&error)
-            });
-            if let Some(error) = error.filter(|_| has_changed) {
-                tracing::warn!(%key, %error, "fetch failed; the last copy stays in use");
-            }
+            let _stopping = self
+                .owner
+                .send(Message::Attempted(key.clone(), error))
+                .await;
             let pause = match (&result, &key) {
                 (Ok(pause), _) => *pause,
                 (Err(_), Key::List(_)) => retry.min(source.interval),
@@ -169,7 +162,8 @@ impl Fetcher {
         let ranges = download(&self.resolver, &source.url).await?;
         let origin = self.origin(&source.url);
         let build = move || SetCopy::new(origin, ranges.into_iter().collect());
-        self.record(key, tokio::task::spawn_blocking(build).await?)?;
+        self.record(key, tokio::task::spawn_blocking(build).await?)
+            .await?;
         Ok(source.interval)
     }
 
@@ -181,7 +175,7 @@ impl Fetcher {
         let old = old.map(|it| it.ranges).unwrap_or_default();
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {
-            self.record(key, SetCopy::new(self.origin(""), new))?;
+            self.record(key, SetCopy::new(self.origin(""), new)).await?;
         }
         Ok(ttl.clamp(LOOKUP_INTERVAL.0, LOOKUP_INTERVAL.1))
     }
@@ -194,10 +188,13 @@ impl Fetcher {
         }
     }
 
-    fn record(&self, key: &Key, copy: SetCopy) -> Result<()> {
-        let mut result = Ok(());
-        self.state.send_modify(|it| result = it.record(key, copy));
-        result.map_err(anyhow::Error::msg)
+    async fn record(&self, key: &Key, copy: SetCopy) -> Result<()> {
+        let (reply, result) = oneshot::channel();
+        let _stopping = self
+            .owner
+            .send(Message::Fetched(key.clone(), copy, reply))
+            .await;
+        result.await?.map_err(anyhow::Error::msg)
     }
 }
 

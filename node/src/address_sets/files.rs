@@ -1,16 +1,19 @@
 //! Keeps each copy in a file, so that a node starts with it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use config::fetched::copy;
+use runtime::actor::{Actor, Event};
+use runtime::files::{self, Readers};
+use runtime::{MailboxSender, watch};
+use types::Instant;
 
-use super::AddressSets;
-use super::state::{Copies, Key, SetCopy};
+use super::state::{Copies, Key, SetCopy, State};
+use super::{AddressSets, Message};
 
 /// The name in the data directory.
 pub(super) const DIRECTORY: &str = "address-sets";
@@ -56,37 +59,57 @@ fn read_one(path: &Path) -> io::Result<SetCopy> {
     Ok(SetCopy::new(origin, ranges.into_iter().collect()))
 }
 
-/// Writes changed copies, and deletes the files of dropped ones. It never returns.
-pub(super) async fn keep(sets: &AddressSets) {
-    let mut changes = sets.state.subscribe();
-    // Unknown at first, because a copy may have changed since it was read.
-    let mut stored = None;
-    loop {
-        let copies = changes.get_and_update().copies.clone();
-        let versions = copies
-            .iter()
-            .map(|(key, it)| (key.clone(), (it.origin.version, it.checksum)));
-        let wanted: Stored = versions.collect();
-        if stored.as_ref() == Some(&wanted) {
-            drop(copies);
-            sets.state
-                .send_if_modified(|it| it.file_error.take().is_some());
-            let _the_sender_is_in_sets = changes.changed().await;
-            continue;
+/// Writes changed copies, and deletes the files of dropped ones. A slow disk delays no other actor.
+pub(super) struct Writer {
+    directory: PathBuf,
+    state: watch::Receiver<State>,
+    owner: MailboxSender<Message>,
+    /// Unknown at first, because a copy may have changed since it was read.
+    stored: Option<Stored>,
+    retry_at: Option<Instant>,
+}
+
+impl Writer {
+    pub(super) fn new(sets: &AddressSets, owner: MailboxSender<Message>) -> Self {
+        Self {
+            directory: sets.directory.clone(),
+            state: sets.state.subscribe(),
+            owner,
+            stored: None,
+            retry_at: None,
         }
-        let (directory, mut done) = (sets.directory.clone(), stored.unwrap_or_default());
-        let write = move || (update(&directory, &copies, &mut done), done);
+    }
+}
+
+impl Actor for Writer {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        self.state.changed().await.ok()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    async fn handle(&mut self, _: Event<()>, now: Instant) {
+        let state = self.state.get_and_update();
+        let version = |(key, it): (&Key, &SetCopy)| (key.clone(), (it.origin.version, it.checksum));
+        let is_stored = self.stored == Some(state.copies.iter().map(version).collect());
+        if self.retry_at.map_or(is_stored, |at| now < at) {
+            return;
+        }
+        let (directory, mut done) = (
+            self.directory.clone(),
+            self.stored.take().unwrap_or_default(),
+        );
+        let write = move || (update(&directory, &state.copies, &mut done), done);
         let written = tokio::task::spawn_blocking(write).await;
         let (result, done) = written.unwrap_or_else(|error| (Err(error.into()), Stored::new()));
-        stored = Some(done);
-        let error = result
-            .err()
-            .map(|error| format!("cannot write to {}: {error}", sets.directory.display()));
-        sets.state
-            .send_modify(|it| it.file_error.clone_from(&error));
-        if error.is_some() {
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
+        (self.stored, self.retry_at) = (Some(done), result.is_err().then(|| now + RETRY_INTERVAL));
+        let describe = |error| format!("cannot write to {}: {error}", self.directory.display());
+        let error = result.err().map(describe);
+        let _stopping = self.owner.send(Message::Written(error)).await;
     }
 }
 
@@ -121,17 +144,11 @@ fn update(directory: &Path, copies: &Copies, stored: &mut Stored) -> io::Result<
 fn write(temporary: &Path, path: &Path, copy: &SetCopy) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(directory)?;
-    let _may_not_exist = fs::remove_file(temporary);
     // The URL may hold a key.
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(temporary)?;
-    copy::write(&mut file, &copy.origin, copy.ranges.ranges())?;
-    file.sync_all()?;
-    fs::rename(temporary, path)?;
-    File::open(directory)?.sync_all()
+    files::write_new(temporary, Readers::Owner, |file| {
+        copy::write(file, &copy.origin, copy.ranges.ranges())
+    })?;
+    Ok(files::rename(temporary, path)?)
 }
 
 #[cfg(test)]

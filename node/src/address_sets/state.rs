@@ -41,7 +41,7 @@ pub(super) struct Source {
 }
 
 /// The result of one successful fetch.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct SetCopy {
     pub(super) origin: Origin,
     pub(super) checksum: u64,
@@ -91,7 +91,7 @@ pub(super) type Copies = BTreeMap<Key, SetCopy>;
 /// The copies that each set consists of, with its list first.
 pub(super) type Sets = BTreeMap<Name, Vec<Key>>;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct State {
     pub(super) sets: Sets,
     pub(super) sources: BTreeMap<Key, Source>,
@@ -106,8 +106,8 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Takes the sets of `valid`, and drops the copies that none of them uses. Returns whether they have changed.
-    pub(super) fn configure(&mut self, valid: &Valid) -> bool {
+    /// Takes the sets of `valid`, and drops the copies that none of them uses.
+    pub(super) fn configure(&mut self, valid: &Valid) {
         let (mut sets, mut sources) = (Sets::new(), BTreeMap::new());
         for set in &valid.authority().firewall.address_sets {
             let list = set.url.clone().map(|url| {
@@ -124,9 +124,14 @@ impl State {
         self.copies.retain(|key, _| sources.contains_key(key));
         self.outcomes.retain(|key, _| sources.contains_key(key));
         self.differences.retain(|key, _| sources.contains_key(key));
-        let has_changed = sets != self.sets || sources != self.sources;
+        self.peer.take_if(|_| sources.is_empty());
         (self.sets, self.sources) = (sets, sources);
-        has_changed
+    }
+
+    /// Any copy with these addresses.
+    pub(super) fn find(&self, checksum: u64) -> Option<SetCopy> {
+        let mut copies = self.copies.values();
+        copies.find(|it| it.checksum == checksum).cloned()
     }
 
     /// Whether the copy of `header` should replace this node's. A copy from the configured URL beats any other.
@@ -243,7 +248,8 @@ pub(super) mod tests {
         let mut state = state(&["url http://lists.example/old"]);
         let old = copy("http://lists.example/old", 9, 1);
         state.record(&list(), old.clone()).unwrap();
-        assert!(state.configure(&valid(&["url http://lists.example/a"])));
+        state.configure(&valid(&["url http://lists.example/a"]));
+        assert_eq!(state.sources[&list()].url, URL);
         assert!(has(&state, 1));
         state.record(&list(), copy(URL, 9, 2)).unwrap();
         state.record(&list(), old).unwrap();

@@ -1,4 +1,4 @@
-//! Implements `DiagnosticsPort`.
+//! The handlers of the `Diagnostics` service.
 
 mod arguments;
 mod bundle;
@@ -7,65 +7,89 @@ mod filter;
 mod ping;
 mod traceroute;
 
-use ops::{ApiError, DiagnosticsPort, ReplyFuture};
+use ops::{ApiError, CallContext, Handler};
+use proto::call::Requirement;
 use proto::ops::{
     CaptureReply, ClearNeighborsReply, ClearNeighborsRequest, PingReply, PingRequest,
-    ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, SupportBundleReply,
-    TracerouteReply, TracerouteRequest,
+    ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, TracerouteReply,
+    TracerouteRequest,
 };
 
 use super::Api;
 
-impl DiagnosticsPort for Api {
-    fn start_capture(&self, request: StartCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
-        Box::pin(self.capture.start(&self.view, request))
+impl Handler<StartCaptureRequest> for Api {
+    async fn handle(
+        &self,
+        request: StartCaptureRequest,
+        _: &CallContext,
+    ) -> Result<CaptureReply, ApiError> {
+        self.capture.start(&self.view, request).await
     }
+}
 
-    fn read_capture(&self, request: ReadCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
-        Box::pin(self.capture.read(request))
+impl Handler<ReadCaptureRequest> for Api {
+    async fn handle(
+        &self,
+        request: ReadCaptureRequest,
+        _: &CallContext,
+    ) -> Result<CaptureReply, ApiError> {
+        self.capture.read(request).await
     }
+}
 
-    fn ping(&self, request: PingRequest) -> ReplyFuture<'_, PingReply> {
-        Box::pin(ping::from_router(&self.view, request))
+impl Handler<PingRequest> for Api {
+    async fn handle(&self, request: PingRequest, _: &CallContext) -> Result<PingReply, ApiError> {
+        ping::from_router(&self.view, request).await
     }
+}
 
-    fn service_ping(&self, request: ServicePingRequest) -> ReplyFuture<'_, PingReply> {
-        Box::pin(ping::from_host(&self.view, request))
+impl Handler<ServicePingRequest> for Api {
+    async fn handle(
+        &self,
+        request: ServicePingRequest,
+        call: &CallContext,
+    ) -> Result<PingReply, ApiError> {
+        // The reply shows access rules.
+        call.require(Requirement::ConfigRead)?;
+        ping::from_host(&self.view, request).await
     }
+}
 
-    fn traceroute(&self, request: TracerouteRequest) -> ReplyFuture<'_, TracerouteReply> {
-        Box::pin(traceroute::run(&self.view, request))
+impl Handler<TracerouteRequest> for Api {
+    async fn handle(
+        &self,
+        request: TracerouteRequest,
+        _: &CallContext,
+    ) -> Result<TracerouteReply, ApiError> {
+        traceroute::run(&self.view, request).await
     }
+}
 
-    fn clear_neighbors(
+impl Handler<ClearNeighborsRequest> for Api {
+    async fn handle(
         &self,
         request: ClearNeighborsRequest,
-    ) -> ReplyFuture<'_, ClearNeighborsReply> {
-        Box::pin(async move {
-            let interface = request
-                .interface
-                .map(|it| arguments::interface(&self.view, &it))
-                .transpose()?;
-            let address = request
-                .address
-                .as_deref()
-                .map(arguments::unicast)
-                .transpose()?;
-            let cleared = self
-                .view
-                .data_plane
-                .neighbors()
-                .clear(interface, address)
-                .await;
-            let cleared = cleared.map_err(|_| ApiError::NotRunning { part: "data plane" })?;
-            Ok(ClearNeighborsReply {
-                cleared: cleared as u64,
-                ..ClearNeighborsReply::default()
-            })
+        _: &CallContext,
+    ) -> Result<ClearNeighborsReply, ApiError> {
+        let interface = request
+            .interface
+            .map(|it| arguments::interface(&self.view, &it))
+            .transpose()?;
+        let address = request
+            .address
+            .as_deref()
+            .map(arguments::unicast)
+            .transpose()?;
+        let cleared = self
+            .view
+            .data_plane
+            .neighbors()
+            .clear(interface, address)
+            .await;
+        let cleared = cleared.map_err(|_| ApiError::NotRunning { part: "data plane" })?;
+        Ok(ClearNeighborsReply {
+            cleared: cleared as u64,
+            ..ClearNeighborsReply::default()
         })
-    }
-
-    fn support_bundle(&self) -> ReplyFuture<'_, SupportBundleReply> {
-        Box::pin(bundle::create(self))
     }
 }

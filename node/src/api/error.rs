@@ -6,12 +6,12 @@ use raft::ProposeError;
 /// Converts a failed proposal to an API error that states whether anything was changed.
 pub(crate) fn api_error(error: &ProposeError) -> ApiError {
     match error {
-        ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::Refused {
-            reason: format!("{error}; nothing was changed. See 'tandem show cluster'"),
-        },
-        ProposeError::Stopped { .. } => ApiError::Refused {
-            reason: format!("{error}; nothing was changed. Run the command on the other node"),
-        },
+        ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::refused(format!(
+            "{error}; nothing was changed. See 'tandem show cluster'"
+        )),
+        ProposeError::Stopped { .. } => ApiError::refused(format!(
+            "{error}; nothing was changed. Run the command on the other node"
+        )),
         ProposeError::Unknown { .. } => ApiError::OutcomeUnknown {
             reason: error.to_string(),
         },

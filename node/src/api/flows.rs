@@ -1,78 +1,70 @@
-//! Implements the `Flows` service, and compiles the candidate of a trace.
+//! `trace` and `show firewall`, which evaluate policy on a blocking thread.
 
 use std::sync::Arc;
 
 use config::Valid;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
-use ops::{ApiError, DropFilter, NameFilter, ReplyFuture, SessionFilter, TracedFlow};
-use proto::ops::{
-    DeleteSessionsReply, FirewallReply, RecentDropsReply, ServicesReply, SessionRecordsReply,
-    TenantsReply, TraceReply,
-};
+use ops::{ApiError, CallContext, Handler, NameFilter, Node as _, TracedFlow};
+use proto::call::Requirement;
+use proto::ops::{FirewallReply, ShowFirewallRequest, TraceReply, TraceRequest};
 use routing::DependentRoute;
 use types::MacAddr;
 
 use super::Api;
 use super::configure::commit::run_blocking;
 use super::configure::proposal::apply_edits;
-use super::request::sessions::delete_sessions;
 use crate::plan;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
 use crate::plan::routes::RoutingIntent;
 use crate::status::NodeView;
 use crate::status::firewall::answer_firewall;
-use crate::status::flows::{
-    answer_recent_drops, answer_services, answer_session_records, answer_tenants,
-};
 use crate::status::trace::trace;
 
-impl ops::FlowsPort for Api {
-    fn trace(
+impl Handler<TraceRequest> for Api {
+    async fn handle(
         &self,
-        flow: TracedFlow,
-        candidate: Option<String>,
-        edits: Vec<String>,
-    ) -> ReplyFuture<'_, TraceReply> {
-        Box::pin(async move {
-            if candidate.is_none() && edits.is_empty() {
-                return trace(&self.view, flow, None).await;
-            }
-            let view = self.view.clone();
-            let compiled = tokio::task::spawn_blocking(move || {
-                compile(&view, &validate(&view, candidate.as_deref(), &edits)?)
-            });
-            let compiled = compiled
-                .await
-                .map_err(|_| ApiError::NotRunning { part: "validation" })??;
-            trace(&self.view, flow, Some(compiled)).await
-        })
-    }
-
-    fn recent_drops(&self, filter: DropFilter) -> ReplyFuture<'_, RecentDropsReply> {
-        Box::pin(async move { Ok(answer_recent_drops(&self.view, filter)) })
-    }
-
-    fn services(&self, filter: NameFilter) -> ReplyFuture<'_, ServicesReply> {
-        Box::pin(async move { answer_services(&self.view, &filter) })
-    }
-
-    fn firewall(&self, limit: usize) -> ReplyFuture<'_, FirewallReply> {
+        request: TraceRequest,
+        call: &CallContext,
+    ) -> Result<TraceReply, ApiError> {
+        let has_candidate = request.candidate.is_some() || !request.edits.is_empty();
+        if has_candidate {
+            call.require(Requirement::ConfigWrite)?;
+        }
+        let flow = TracedFlow::try_from(&request).map_err(ApiError::invalid)?;
+        // Rate limited, so that a script of traces cannot displace the record of a change.
+        self.audit_rate_limited(
+            &call.caller.to_string(),
+            &format!("Trace {}", flow.key),
+            None,
+        );
+        if !has_candidate {
+            return trace(&self.view, flow, None).await;
+        }
         let view = self.view.clone();
-        Box::pin(run_blocking(move || answer_firewall(&view, limit)))
+        let compiled = tokio::task::spawn_blocking(move || {
+            compile(
+                &view,
+                &validate(&view, request.candidate.as_deref(), &request.edits)?,
+            )
+        });
+        let compiled = compiled
+            .await
+            .map_err(|_| ApiError::NotRunning { part: "validation" })??;
+        trace(&self.view, flow, Some(compiled)).await
     }
+}
 
-    fn tenants(&self, filter: NameFilter) -> ReplyFuture<'_, TenantsReply> {
-        Box::pin(async move { answer_tenants(&self.view, &filter) })
-    }
-
-    fn session_records(&self) -> ReplyFuture<'_, SessionRecordsReply> {
-        Box::pin(async { Ok(answer_session_records(&self.view)) })
-    }
-
-    fn delete_sessions(&self, filter: SessionFilter) -> ReplyFuture<'_, DeleteSessionsReply> {
-        Box::pin(delete_sessions(self, filter))
+impl Handler<ShowFirewallRequest> for Api {
+    async fn handle(
+        &self,
+        request: ShowFirewallRequest,
+        _: &CallContext,
+    ) -> Result<FirewallReply, ApiError> {
+        let filter = NameFilter::new(request.limit.unwrap_or_default(), None);
+        let view = self.view.clone();
+        run_blocking(move || answer_firewall(&view, filter.limit)).await
     }
 }
 
@@ -83,9 +75,7 @@ fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result
     let mut text = candidate.map_or_else(|| base.clone(), |it| config::secrets::restore(it, base));
     let invalid = |problems: Vec<config::Problem>| {
         let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        ApiError::Refused {
-            reason: format!("the candidate is not valid:\n{}", list.join("\n")),
-        }
+        ApiError::refused(format!("the candidate is not valid:\n{}", list.join("\n")))
     };
     if !edits.is_empty() {
         text = apply_edits(config::parse(&text).map_err(invalid)?, edits)?;
@@ -101,9 +91,7 @@ pub(crate) fn compile(
     valid: &Valid,
 ) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
     let located = plan::locate(valid, &ctx.site.router, &ctx.site.node);
-    let (router, node) = located.map_err(|error| ApiError::Refused {
-        reason: error.to_string(),
-    })?;
+    let (router, node) = located.map_err(ApiError::refused)?;
     let fetched = Arc::clone(&ctx.running.get().fetched);
     let process = ProcessParams {
         node: ctx.site.id,

@@ -1,4 +1,4 @@
-//! Implements `ManagementPort`: authentication, audit, configuration history, alarms and events.
+//! Implements [`Node`]: authentication, the audit log and the relay to the peer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,35 +6,39 @@ use std::time::Duration;
 use access::{Authenticator, Denied, Source};
 use alarms::{EventNote, Topic};
 use ops::{
-    ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, ReplyFuture,
+    ApiError, CallContext, Handler, Handlers, Header, Node, Relayed, RelayedReply, ReplyFuture,
 };
-use proto::ops::{
-    AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
-    ConfigSchemaReply, ConfirmConfigReply, EventsReply, PreviewConfigReply, PreviewConfigRequest,
-    Report, RetentionReply, StatsHistoryReply,
-};
+use proto::ops::{EventsReply, Report, ShowEventsRequest, Stat};
 use raft::test_support::RpcFailure;
 use tokio::sync::Mutex;
-use types::Revision;
-use types::access::{Caller, Credentials};
+use types::access::{Caller, Capability, Credentials};
 use types::alarm::Severity;
+use types::stat::Family;
 
 use super::Api;
-use super::configure::commit::{answer_committed, run_blocking};
-use super::configure::history::{answer_compare, answer_config_history, confirm_config};
-use super::configure::preview::preview_config;
-use super::configure::schema::config_schema;
-use super::request::alarms::acknowledge_alarms;
-use super::retention::{answer_retention, answer_stats_history};
+use super::configure::commit::run_blocking;
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::records::RateClass;
-use crate::status::alarms::{answer_alarms, answer_events};
+use crate::status::alarms::answer_events;
+use crate::status::stats::answer_stats;
 
 /// Timeout of a call relayed to the peer: longer than its slowest request, and shorter than the client's timeout.
 const RELAY_TIMEOUT: Duration = Duration::from_millis(29_500);
 
-impl ManagementPort for Api {
+impl Node for Api {
+    fn handlers(node: &Arc<Self>) -> Handlers {
+        Handlers::all(node)
+    }
+
+    fn header(&self) -> Header {
+        Header {
+            node: self.view.site.node.clone(),
+            router: self.view.site.router.clone(),
+            unix_ms: self.view.clock.unix_millis(),
+        }
+    }
+
     fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller> {
         Box::pin(async move {
             let (valid, own_uid) = (self.view.valid(), nix::unistd::geteuid().as_raw());
@@ -110,63 +114,26 @@ impl ManagementPort for Api {
         })
     }
 
-    fn config_history(&self) -> ReplyFuture<'_, ConfigHistoryReply> {
-        Box::pin(async { Ok(answer_config_history(&self.view)) })
-    }
-
-    fn compare(
-        &self,
-        old: Option<Revision>,
-        new: Option<Revision>,
-    ) -> ReplyFuture<'_, CompareConfigReply> {
-        let owned = self.clone();
-        Box::pin(run_blocking(move || answer_compare(&owned.view, old, new)))
-    }
-
-    fn preview(&self, request: PreviewConfigRequest) -> ReplyFuture<'_, PreviewConfigReply> {
-        let view = self.view.clone();
-        Box::pin(run_blocking(move || preview_config(&view, request)))
-    }
-
-    fn config_schema(&self) -> ConfigSchemaReply {
-        config_schema()
-    }
-
-    fn confirm(&self, by: Caller) -> ReplyFuture<'_, ConfirmConfigReply> {
-        Box::pin(confirm_config(self, by))
-    }
-
-    fn committed(&self) -> ReplyFuture<'_, ConfigReply> {
-        Box::pin(async { answer_committed(&self.view) })
-    }
-
-    fn alarms(&self, shelved: bool, id: Option<String>) -> ReplyFuture<'_, AlarmsReply> {
-        Box::pin(async move { answer_alarms(&self.view, shelved, id.as_deref()) })
-    }
-
-    fn acknowledge(
-        &self,
-        ids: Vec<String>,
-        comment: String,
-        by: String,
-    ) -> ReplyFuture<'_, AcknowledgeAlarmsReply> {
-        Box::pin(acknowledge_alarms(self, ids, comment, by))
-    }
-
-    fn events(&self, filter: EventFilter) -> ReplyFuture<'_, EventsReply> {
-        Box::pin(async move { answer_events(&self.view, &filter) })
-    }
-
-    fn history(&self, query: HistoryQuery) -> ReplyFuture<'_, StatsHistoryReply> {
-        Box::pin(answer_stats_history(self, query))
-    }
-
     fn reports(&self) -> Vec<Report> {
         crate::plan::management::reports(self.view.valid().authority())
     }
 
-    fn retention(&self) -> ReplyFuture<'_, RetentionReply> {
-        Box::pin(answer_retention(self))
+    fn stats(&self, family: Family) -> Vec<Stat> {
+        answer_stats(&self.view, family)
+    }
+}
+
+impl Handler<ShowEventsRequest> for Api {
+    async fn handle(
+        &self,
+        request: ShowEventsRequest,
+        call: &CallContext,
+    ) -> Result<EventsReply, ApiError> {
+        answer_events(
+            &self.view,
+            &request,
+            call.caller.may(Capability::ConfigRead),
+        )
     }
 }
 

@@ -1,124 +1,133 @@
-//! Implements `MembersPort`: the `tandem cluster` commands that a running node serves.
+//! The `tandem cluster` commands that a running node serves.
 
 use std::time::Duration;
 
-use ops::{ApiError, MembersPort, Removal, ReplyFuture};
+use ops::{ApiError, CallContext, Handler};
 use proto::ops::{
-    InvitationReply, MembersReply, RemovedReply, RevokedReply, RotatedReply, UpgradeReply,
+    InvitationReply, InviteRequest, RemoveRequest, RemovedReply, ReplaceRequest, RevokeRequest,
+    RevokedReply, RotateRequest, RotatedReply,
 };
 use raft::{Invitation, MemberKind, MemberRole, MemberStatus, MembersError, Membership};
-use types::PeerState;
+use types::{MAX_TOKEN_TTL, PeerState};
 
 use super::Api;
-use super::request::upgrade;
 use crate::process::format::refused;
 use crate::status::NodeView;
-use crate::status::members::{answer_members, token_rows};
+use crate::status::members::token_rows;
 use crate::status::quorum::quorum_error;
 
-impl MembersPort for Api {
-    fn invite(&self, kind: String, ttl: Duration) -> ReplyFuture<'_, InvitationReply> {
-        Box::pin(async move {
-            let kind = [MemberKind::Node, MemberKind::Witness]
-                .into_iter()
-                .find(|known| known.as_str() == kind)
-                .ok_or_else(|| {
-                    refused(&format!(
-                        "{kind:?} is not a member kind: use node or witness"
-                    ))
-                })?;
-            let invited = membership_with_quorum(self)?.invite(kind, ttl).await;
-            invited
-                .map(invitation_reply)
-                .map_err(|error| api_error(&error))
-        })
+impl Handler<InviteRequest> for Api {
+    async fn handle(
+        &self,
+        request: InviteRequest,
+        _: &CallContext,
+    ) -> Result<InvitationReply, ApiError> {
+        let (kind, ttl) = (request.kind, token_ttl(request.life_s)?);
+        let kind = [MemberKind::Node, MemberKind::Witness]
+            .into_iter()
+            .find(|known| known.as_str() == kind)
+            .ok_or_else(|| {
+                refused(&format!(
+                    "{kind:?} is not a member kind: use node or witness"
+                ))
+            })?;
+        let invited = membership_with_quorum(self)?.invite(kind, ttl).await;
+        invited
+            .map(invitation_reply)
+            .map_err(|error| api_error(&error))
     }
+}
 
-    fn replace(&self, leaving: Removal, ttl: Duration) -> ReplyFuture<'_, InvitationReply> {
-        Box::pin(async move {
-            let membership = membership_with_quorum(self)?;
-            let Removal { name, force } = leaving;
-            let is_another = name != self.view.site.node;
-            if !force && is_another && is_active(&self.view, &name) && self.view.is_reachable(&name)
-            {
-                let reason = format!(
-                    "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
+impl Handler<ReplaceRequest> for Api {
+    async fn handle(
+        &self,
+        request: ReplaceRequest,
+        _: &CallContext,
+    ) -> Result<InvitationReply, ApiError> {
+        let ttl = token_ttl(request.life_s)?;
+        let membership = membership_with_quorum(self)?;
+        let ReplaceRequest { name, force, .. } = request;
+        let is_another = name != self.view.site.node;
+        if !force && is_another && is_active(&self.view, &name) && self.view.is_reachable(&name) {
+            let reason = format!(
+                "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
                      switchover' gives the role to the other node first"
-                );
-                return Err(ApiError::NeedsForce { reason });
-            }
-            let invited = membership.replace(&name, ttl).await;
-            invited
-                .map(invitation_reply)
-                .map_err(|error| api_error(&error))
+            );
+            return Err(ApiError::NeedsForce { reason });
+        }
+        let invited = membership.replace(&name, ttl).await;
+        invited
+            .map(invitation_reply)
+            .map_err(|error| api_error(&error))
+    }
+}
+
+impl Handler<RevokeRequest> for Api {
+    async fn handle(
+        &self,
+        request: RevokeRequest,
+        _: &CallContext,
+    ) -> Result<RevokedReply, ApiError> {
+        let revoked = membership_with_quorum(self)?.revoke(&request.ids).await;
+        let revoked = revoked.map_err(|error| api_error(&error))?;
+        Ok(RevokedReply {
+            tokens: token_rows(&self.view, revoked),
+            ..RevokedReply::default()
         })
     }
+}
 
-    fn revoke(&self, ids: Vec<String>) -> ReplyFuture<'_, RevokedReply> {
-        Box::pin(async move {
-            let revoked = membership_with_quorum(self)?.revoke(&ids).await;
-            let revoked = revoked.map_err(|error| api_error(&error))?;
-            Ok(RevokedReply {
-                tokens: token_rows(&self.view, revoked),
-                ..RevokedReply::default()
-            })
-        })
-    }
-
-    fn remove(&self, removal: Removal, by: String) -> ReplyFuture<'_, RemovedReply> {
-        Box::pin(async move {
-            let membership = membership_with_quorum(self)?;
-            let Removal { name, force } = removal;
-            let is_another = name != self.view.site.node;
-            if !force && is_another && is_active(&self.view, &name) {
-                let reason = format!(
-                    "{name} is the active router: 'tandem request ha switchover' gives the role to the other \
+impl Handler<RemoveRequest> for Api {
+    async fn handle(
+        &self,
+        request: RemoveRequest,
+        call: &CallContext,
+    ) -> Result<RemovedReply, ApiError> {
+        let membership = membership_with_quorum(self)?;
+        let RemoveRequest { name, force } = request;
+        let is_another = name != self.view.site.node;
+        if !force && is_another && is_active(&self.view, &name) {
+            let reason = format!(
+                "{name} is the active router: 'tandem request ha switchover' gives the role to the other \
                      node first"
-                );
-                return Err(ApiError::NeedsForce { reason });
-            }
-            if !force && let Some(reason) = stranded_witness_warning(&self.view, &name) {
-                return Err(ApiError::NeedsForce { reason });
-            }
-            let removed = membership.remove(&name, &by).await;
-            let id = removed.map_err(|error| api_error(&error))?;
-            Ok(RemovedReply {
-                name,
-                id: u32::from(id.0),
-                ..RemovedReply::default()
-            })
+            );
+            return Err(ApiError::NeedsForce { reason });
+        }
+        if !force && let Some(reason) = stranded_witness_warning(&self.view, &name) {
+            return Err(ApiError::NeedsForce { reason });
+        }
+        let removed = membership.remove(&name, &call.caller.to_string()).await;
+        let id = removed.map_err(|error| api_error(&error))?;
+        Ok(RemovedReply {
+            name,
+            id: u32::from(id.0),
+            ..RemovedReply::default()
         })
     }
+}
 
-    fn rotate(&self) -> ReplyFuture<'_, RotatedReply> {
-        Box::pin(async move {
-            let membership = membership_admin(self)?;
-            let renewed = membership.renew().await;
-            let validity = renewed.map_err(|error| api_error(&error))?;
-            Ok(RotatedReply {
-                fingerprint: membership.certificate().fingerprint().to_string(),
-                valid_until_unix_ms: validity.until * 1_000,
-                renewal_unix_ms: validity.renew_at() * 1_000,
-                ..RotatedReply::default()
-            })
+impl Handler<RotateRequest> for Api {
+    async fn handle(&self, _: RotateRequest, _: &CallContext) -> Result<RotatedReply, ApiError> {
+        let membership = membership_admin(self)?;
+        let renewed = membership.renew().await;
+        let validity = renewed.map_err(|error| api_error(&error))?;
+        Ok(RotatedReply {
+            fingerprint: membership.certificate().fingerprint().to_string(),
+            valid_until_unix_ms: validity.until * 1_000,
+            renewal_unix_ms: validity.renew_at() * 1_000,
+            ..RotatedReply::default()
         })
     }
+}
 
-    fn upgrade_status(&self) -> ReplyFuture<'_, UpgradeReply> {
-        Box::pin(async {
-            Ok(upgrade::reply(
-                &self.view.cluster.control.upgrade_status().await,
-            ))
-        })
+fn token_ttl(seconds: u64) -> Result<Duration, ApiError> {
+    let most = MAX_TOKEN_TTL.as_secs();
+    if !(1..=most).contains(&seconds) {
+        return Err(ApiError::invalid(format!(
+            "the token TTL must be 1 to {most} seconds, not {seconds}"
+        )));
     }
-
-    fn finalize_upgrade(&self) -> ReplyFuture<'_, UpgradeReply> {
-        Box::pin(upgrade::finalize(&self.view.cluster.control))
-    }
-
-    fn members(&self) -> ReplyFuture<'_, MembersReply> {
-        Box::pin(async { Ok(answer_members(&self.view)) })
-    }
+    Ok(Duration::from_secs(seconds))
 }
 
 fn membership_admin(ctx: &Api) -> Result<&Membership, ApiError> {

@@ -5,9 +5,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use metrics::{Function, History, Point};
-use ops::{ApiError, HistoryQuery};
+use ops::{ApiError, CallContext, Handler, HistoryQuery};
 use proto::ops::{
-    Gap, KeptMetric, RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
+    Gap, KeptMetric, QueryStatsRequest, RetentionReply, RetentionTier, SeriesHistory,
+    ShowRetentionRequest, StatPoint, StatsHistoryReply,
 };
 use types::retention::{MAX_SERIES, Tier};
 use types::stat::{Kind, Metric};
@@ -29,89 +30,99 @@ struct HistorySearch {
     sample_interval_s: u64,
 }
 
-pub(super) async fn answer_stats_history(
-    ctx: &Api,
-    query: HistoryQuery,
-) -> Result<StatsHistoryReply, ApiError> {
-    let function = query.function.as_deref().map(str::parse).transpose();
-    let function = function.map_err(|reason| ApiError::Refused { reason })?;
-    let tiers = ctx.view.tiers();
-    let covering = tiers
-        .iter()
-        .find(|tier| tier.duration >= query.since)
-        .or(tiers.last());
-    let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
-        return Err(refused(
-            "no history is kept: system metrics retention short is not enabled",
-        ));
-    };
-    let now = ctx.view.clock.unix_millis() / 1_000;
-    let time = now.saturating_sub(query.since.as_secs())..now;
-    let table = query.selection.family.table();
-    let reply = StatsHistoryReply {
-        title: table.title.to_owned(),
-        labels: table.labels.iter().map(ToString::to_string).collect(),
-        tier: covering.tier.as_str().to_owned(),
-        from_unix_ms: time.start * 1_000,
-        function: query.function.clone(),
-        ..StatsHistoryReply::default()
-    };
-    let search = HistorySearch {
-        query,
-        function,
-        time,
-        tier: covering.tier,
-        sample_interval_s: finest.interval.as_secs(),
-    };
-    let series = ctx
-        .records
-        .archive(move |archive| search.run(archive))
-        .await??;
-    Ok(StatsHistoryReply { series, ..reply })
+impl Handler<QueryStatsRequest> for Api {
+    async fn handle(
+        &self,
+        request: QueryStatsRequest,
+        _: &CallContext,
+    ) -> Result<StatsHistoryReply, ApiError> {
+        let query = HistoryQuery::try_from(request).map_err(ApiError::invalid)?;
+        let function = query.function.as_deref().map(str::parse).transpose();
+        let function = function.map_err(ApiError::refused)?;
+        let tiers = self.view.tiers();
+        let covering = tiers
+            .iter()
+            .find(|tier| tier.duration >= query.since)
+            .or(tiers.last());
+        let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
+            return Err(refused(
+                "no history is kept: system metrics retention short is not enabled",
+            ));
+        };
+        let now = self.view.clock.unix_millis() / 1_000;
+        let time = now.saturating_sub(query.since.as_secs())..now;
+        let table = query.selection.family.table();
+        let reply = StatsHistoryReply {
+            title: table.title.to_owned(),
+            labels: table.labels.iter().map(ToString::to_string).collect(),
+            tier: covering.tier.as_str().to_owned(),
+            from_unix_ms: time.start * 1_000,
+            function: query.function.clone(),
+            ..StatsHistoryReply::default()
+        };
+        let search = HistorySearch {
+            query,
+            function,
+            time,
+            tier: covering.tier,
+            sample_interval_s: finest.interval.as_secs(),
+        };
+        let series = self
+            .records
+            .archive(move |archive| search.run(archive))
+            .await??;
+        Ok(StatsHistoryReply { series, ..reply })
+    }
 }
 
-pub(super) async fn answer_retention(ctx: &Api) -> Result<RetentionReply, ApiError> {
-    let enabled = ctx.view.tiers();
-    let usage = move |archive: &mut Archive| {
-        let each = Tier::ALL
+impl Handler<ShowRetentionRequest> for Api {
+    async fn handle(
+        &self,
+        _: ShowRetentionRequest,
+        _: &CallContext,
+    ) -> Result<RetentionReply, ApiError> {
+        let enabled = self.view.tiers();
+        let usage = move |archive: &mut Archive| {
+            let each = Tier::ALL
+                .into_iter()
+                .flat_map(|tier| archive.stores().map(move |store| (tier, store)));
+            let rows = each.map(|(tier, (node, store))| {
+                let (usage, kept) = (store.usage(tier), enabled.iter().find(|it| it.tier == tier));
+                RetentionTier {
+                    tier: tier.as_str().to_owned(),
+                    of_node: node.to_owned(),
+                    interval_ms: kept.map(|it| millis(it.interval)),
+                    duration_ms: kept.map(|it| millis(it.duration)),
+                    series: usage.series.try_into().unwrap_or(u64::MAX),
+                    disk_bytes: usage.bytes,
+                    since_unix_ms: usage.since.map(unix_ms),
+                }
+            });
+            rows.collect()
+        };
+        let valid = self.view.valid();
+        let profiles = valid
+            .router(&self.view.site.router)
             .into_iter()
-            .flat_map(|tier| archive.stores().map(move |store| (tier, store)));
-        let rows = each.map(|(tier, (node, store))| {
-            let (usage, kept) = (store.usage(tier), enabled.iter().find(|it| it.tier == tier));
-            RetentionTier {
-                tier: tier.as_str().to_owned(),
-                of_node: node.to_owned(),
-                interval_ms: kept.map(|it| millis(it.interval)),
-                duration_ms: kept.map(|it| millis(it.duration)),
-                series: usage.series.try_into().unwrap_or(u64::MAX),
-                disk_bytes: usage.bytes,
-                since_unix_ms: usage.since.map(unix_ms),
-            }
+            .flat_map(|it| &it.monitoring.profiles);
+        let kept = profiles.flat_map(|profile| {
+            profile
+                .metrics
+                .iter()
+                .map(|(metric, description)| KeptMetric {
+                    profile: profile.name.to_string(),
+                    retention: profile.retention.as_str().to_owned(),
+                    metric: metric.id(),
+                    description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
+                })
         });
-        rows.collect()
-    };
-    let valid = ctx.view.valid();
-    let profiles = valid
-        .router(&ctx.view.site.router)
-        .into_iter()
-        .flat_map(|it| &it.monitoring.profiles);
-    let kept = profiles.flat_map(|profile| {
-        profile
-            .metrics
-            .iter()
-            .map(|(metric, description)| KeptMetric {
-                profile: profile.name.to_string(),
-                retention: profile.retention.as_str().to_owned(),
-                metric: metric.id(),
-                description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
-            })
-    });
-    Ok(RetentionReply {
-        kept: kept.collect(),
-        tiers: ctx.records.archive(usage).await?,
-        series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
-        ..RetentionReply::default()
-    })
+        Ok(RetentionReply {
+            kept: kept.collect(),
+            tiers: self.records.archive(usage).await?,
+            series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
+            ..RetentionReply::default()
+        })
+    }
 }
 
 impl HistorySearch {

@@ -10,7 +10,7 @@ use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use ops::web::{CompletedCall, Settings, WebPort};
-use ops::{ApiError, ManagementPort as _, ReplyFuture};
+use ops::{ApiError, Node as _, ReplyFuture};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
 use types::access::AuthenticatedClient;
@@ -40,6 +40,18 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 impl WebPort for Api {
     fn settings(&self) -> Option<Settings> {
         self.view.api_settings()
+    }
+
+    fn settings_changes(&self) -> BoxStream<'static, ()> {
+        let inputs = crate::process::inputs::Inputs::default()
+            .with(self.view.running.clone())
+            .with(self.view.local_services.clone())
+            .with(self.view.cluster.control.members());
+        let next = async |mut inputs: crate::process::inputs::Inputs| {
+            inputs.changed().await;
+            Some(((), inputs))
+        };
+        futures::stream::unfold(inputs, next).boxed()
     }
 
     fn bearer(&self, secret: &str) -> Option<AuthenticatedClient> {

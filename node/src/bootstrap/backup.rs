@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
 use config::bootstrap::{Bootstrap, Security};
+use identity::backup;
 use identity::backup::Files;
-use identity::files::Readers;
-use identity::{backup, files};
+use runtime::files;
+use runtime::files::Readers;
 use serde_json::{Value, json};
 
 use super::node_toml::read_bootstrap;

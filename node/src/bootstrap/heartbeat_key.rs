@@ -1,13 +1,15 @@
 //! Loads the shared key that authenticates heartbeats, and reloads it when it is replaced.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
 use cli::read_regular_file;
 use config::bootstrap::{Bootstrap, Security};
-use raft::Cluster;
-use runtime::Subsystem;
+use raft::{Cluster, Membership};
+use runtime::Actor;
+use runtime::actor::Event;
+use types::Instant;
 use wire::PairKey;
 
 /// Delay before rereading a key file that could not be read.
@@ -20,41 +22,58 @@ pub(crate) fn load(bootstrap: &Bootstrap) -> anyhow::Result<Option<[u8; 32]>> {
     key_path(bootstrap).map(read).transpose()
 }
 
-/// Spawns a task that reloads the heartbeat key whenever this node generates a new one for a joining node.
-pub(crate) fn spawn_reloader(
-    bootstrap: &Bootstrap,
-    cluster: &Cluster,
+/// Reloads the heartbeat key whenever this node generates a new one for a joining node.
+pub(crate) struct KeyReloader {
+    path: PathBuf,
+    membership: Membership,
     key: PairKey,
-    subsystem: &mut Subsystem,
-) {
-    let (Some(path), Some(membership)) = (key_path(bootstrap), cluster.membership.clone()) else {
-        return;
-    };
-    let (path, mut shutdown) = (path.to_owned(), subsystem.shutdown());
-    subsystem.spawn("heartbeat key", async move {
-        let mut is_due = false;
-        loop {
-            // Cancel safe: all three branches only wait.
-            tokio::select! {
-                biased;
-                () = shutdown.requested() => return,
-                () = membership.heartbeat_key_rotated() => {}
-                () = tokio::time::sleep(RETRY_INTERVAL), if is_due => {}
+    retry_at: Option<Instant>,
+}
+
+impl KeyReloader {
+    /// Returns `None` if the node has no key file.
+    pub(crate) fn new(bootstrap: &Bootstrap, cluster: &Cluster, key: PairKey) -> Option<Self> {
+        Some(Self {
+            path: key_path(bootstrap)?.to_owned(),
+            membership: cluster.membership.clone()?,
+            key,
+            retry_at: None,
+        })
+    }
+}
+
+impl Actor for KeyReloader {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        self.membership.heartbeat_key_rotated().await;
+        Some(())
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    async fn handle(&mut self, event: Event<()>, now: Instant) {
+        if event == Event::Started {
+            return;
+        }
+        self.retry_at = None;
+        match read(&self.path) {
+            Ok(next) => {
+                self.key.renew(next);
+                tracing::info!("heartbeat key replaced for a joining node");
             }
-            match read(&path) {
-                Ok(next) => {
-                    key.renew(next);
-                    tracing::info!("heartbeat key replaced for a joining node");
-                    is_due = false;
-                }
-                Err(error) => {
-                    let error = format!("{error:#}");
-                    tracing::error!(error, "cannot load the new heartbeat key; the joining node's heartbeats are rejected");
-                    is_due = true;
-                }
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::error!(
+                    error,
+                    "cannot load the new heartbeat key; the joining node's heartbeats are rejected"
+                );
+                self.retry_at = Some(now + RETRY_INTERVAL);
             }
         }
-    });
+    }
 }
 
 fn key_path(bootstrap: &Bootstrap) -> Option<&Path> {

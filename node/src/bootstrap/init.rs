@@ -4,9 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use cli::{InitArgs, configuration_text};
-use identity::{Authority, Label, MemberKey, Subject, files};
+use identity::{Authority, Label, MemberKey, Subject};
 use raft::{Member, TimerSettings};
 use runtime::Clock;
+use runtime::files;
 use serde_json::json;
 use types::{MemberKind, MembershipVersion, NodeId};
 

@@ -18,7 +18,7 @@ const HEARTBEAT_KEY_SETTING: &str = "heartbeat-key-file";
 pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
     let files = configured_files(&bootstrap.security).into_iter();
     let unread = files.filter_map(|(key, path)| {
-        let error = identity::files::bytes(path).err()?;
+        let error = runtime::files::bytes(path).err()?;
         Some((key, unreadable_file_problem(key, path, &error)))
     });
     let (unread, mut problems): (Vec<_>, Vec<_>) = unread.unzip();

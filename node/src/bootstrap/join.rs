@@ -7,8 +7,9 @@ use std::net::{SocketAddr, TcpListener};
 use anyhow::{Context, bail};
 use cli::{JoinArgs, MachineArgs};
 use config::text_file::{ReadError, read_text};
-use identity::{Label, Token, files};
+use identity::{Label, Token};
 use raft::Joined;
+use runtime::files;
 use serde_json::json;
 use types::MemberKind;
 

@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 
 use config::bootstrap::Bootstrap;
-use identity::files;
 use raft::{Control, RemovalNotice};
 use raft_state::ControlState;
+use runtime::files;
 use runtime::watch;
 
 /// Exit status of a removed member. A process supervisor need not restart it.

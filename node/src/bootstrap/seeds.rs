@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use identity::files;
 use raft::{Control, Member};
-use types::{MembershipVersion, NodeId};
+use raft_state::ControlState;
+use runtime::actor::Event;
+use runtime::{Actor, files, watch};
+use types::{Instant, MembershipVersion, NodeId};
 
 use super::node_toml;
 use super::node_toml::{MEMBERS_BEGIN, MEMBERS_END};
@@ -20,28 +22,55 @@ use super::node_toml::{MEMBERS_BEGIN, MEMBERS_END};
 /// Delay before retrying a failed write of node.toml.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Writes the member list to `file` whenever it changes, until the control group stops.
-pub(crate) async fn sync_member_list(file: PathBuf, local_id: NodeId, control: Control) {
-    let mut committed = control.watch();
-    let mut file_state = FileState::default();
-    loop {
-        committed.mark_unchanged();
+/// Writes the member list to node.toml whenever it changes.
+pub(crate) struct MemberListWriter {
+    file: PathBuf,
+    local_id: NodeId,
+    control: Control,
+    committed: watch::Receiver<ControlState>,
+    file_state: FileState,
+    retry_at: Option<Instant>,
+}
+
+impl MemberListWriter {
+    pub(crate) fn new(file: &Path, local_id: NodeId, control: &Control) -> Self {
+        Self {
+            file: file.to_owned(),
+            local_id,
+            control: control.clone(),
+            committed: control.watch(),
+            file_state: FileState::default(),
+            retry_at: None,
+        }
+    }
+
+    fn write(&mut self) {
         // Do not use the applied state: while a member catches up, it holds lists from before the member joined.
-        let (members, membership_version) = control.roster();
-        if members.iter().any(|member| member.id == local_id) {
-            file_state.update(&file, members, membership_version);
+        let (members, version) = self.control.roster();
+        if members.iter().any(|member| member.id == self.local_id) {
+            self.file_state.update(&self.file, members, version);
         }
-        let changed = committed.changed();
-        let ended = if file_state.has_failed {
-            // On timeout, retry the write. A later change is seen in the next iteration.
-            let changed = tokio::time::timeout(RETRY_INTERVAL, changed).await;
-            changed.is_ok_and(|changed| changed.is_err())
-        } else {
-            changed.await.is_err()
-        };
-        if ended {
-            return;
-        }
+    }
+}
+
+impl Actor for MemberListWriter {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        self.committed.changed().await.ok()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    async fn handle(&mut self, _: Event<()>, now: Instant) {
+        self.write();
+        self.retry_at = self.file_state.has_failed.then(|| now + RETRY_INTERVAL);
+    }
+
+    async fn stop(mut self) {
+        self.write();
     }
 }
 

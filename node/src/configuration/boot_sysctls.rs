@@ -5,7 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use config::valid::Node;
-use identity::files::Readers;
+use runtime::actor::Actor;
+use runtime::files::Readers;
 use runtime::watch;
 
 use super::running::{RunningConfig, copy};
@@ -19,20 +20,25 @@ pub(crate) fn path(node_toml: &Path) -> PathBuf {
     node_toml.with_extension("sysctl")
 }
 
-/// Keeps the file up to date until the node stops.
-pub(crate) async fn keep(
+/// Creates the actor that keeps the file up to date.
+pub(crate) fn writer(
     file: PathBuf,
     site: NodeIdentity,
     running: watch::Receiver<RunningConfig>,
-) {
+) -> impl Actor {
     let render = move |running: &RunningConfig| {
         let located = plan::locate(&running.committed, &site.router, &site.node);
         let devices = located.into_iter().flat_map(|(_, node)| ports(node));
         let lines = devices.filter(|it| is_literal(it)).flat_map(lines);
         lines.fold(HEADER.to_owned(), |text, line| text + &line + "\n")
     };
-    let what = "the sysctl file that closes the ports at boot";
-    copy::sync_file((file, Readers::Everybody), what, running, render).await;
+    copy::FileWriter {
+        file: (file, Readers::Everybody),
+        what: "the sysctl file that closes the ports at boot",
+        render,
+        running,
+        retry_at: None,
+    }
 }
 
 /// The Linux devices of `node` that must be closed. Host interfaces exist only while the node runs.

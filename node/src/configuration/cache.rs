@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 
 /// The base of the next commit, and the candidate that was validated before it.
 const CAPACITY: usize = 2;
+/// The size from which freeing a configuration takes milliseconds.
+const LARGE_TEXT_BYTES: usize = 256 << 10;
 
 /// A text that passed validation.
 #[derive(Debug)]
@@ -42,11 +44,15 @@ impl ConfigCache {
             valid: Arc::new(tree.validate()?),
             tree,
         });
-        let _freed_without_the_lock = {
+        let evicted = {
             let mut entries = self.0.lock();
             entries.push_front(Arc::clone(&entry));
             entries.remove(CAPACITY)
         };
+        // The commit need not wait while a large tree is freed. If no thread can be started, it is freed here.
+        if let Some(evicted) = evicted.filter(|it| it.text.len() >= LARGE_TEXT_BYTES) {
+            let _detached = std::thread::Builder::new().spawn(move || drop(evicted));
+        }
         Ok(entry)
     }
 }

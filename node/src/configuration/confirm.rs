@@ -7,36 +7,61 @@ use std::time::Duration;
 
 use raft::Control;
 use raft_state::{ConfirmationState, ControlCommand, ControlState};
-use runtime::Clock;
+use runtime::actor::Event;
+use runtime::{Actor, Clock};
+use types::Instant;
 
 use super::deadline::{Deadline, previous};
 use super::running::RunningConfig;
+use crate::process::inputs::{InputChanged, Inputs};
 
 /// Delay between attempts to propose the rollback.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Proposes a rollback whenever a commit's confirmation deadline passes. Runs until the control group stops.
-pub(crate) async fn watch(control: Control, clock: Clock) {
-    let mut committed = control.watch();
-    let mut deadline = Deadline::resume(&control.state(), clock.unix_millis(), clock.now());
-    loop {
-        let state = committed.get_and_update();
-        let ends_at = deadline.follow(&state, clock.now());
-        if ends_at.is_some_and(|at| at <= clock.now())
-            && let Some(command) = next_rollback_command(&state, clock.unix_millis())
-            && let Err(error) = control.propose(command).await
+/// Proposes a rollback when a commit's confirmation deadline passes.
+pub(crate) struct ConfirmationTimer {
+    control: Control,
+    clock: Clock,
+    inputs: Inputs,
+    deadline: Deadline,
+    propose_at: Option<Instant>,
+}
+
+impl ConfirmationTimer {
+    pub(crate) fn new(control: Control, clock: Clock) -> Self {
+        Self {
+            inputs: Inputs::default().with(control.watch()),
+            deadline: Deadline::resume(&control.state(), clock.unix_millis(), clock.now()),
+            propose_at: None,
+            control,
+            clock,
+        }
+    }
+}
+
+impl Actor for ConfirmationTimer {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.propose_at
+    }
+
+    async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
+        let state = self.control.state();
+        self.propose_at = self.deadline.follow(&state, now);
+        if self.propose_at.is_none_or(|at| now < at) {
+            return;
+        }
+        if let Some(command) = next_rollback_command(&state, self.clock.unix_millis())
+            && let Err(error) = self.control.propose(command).await
         {
             tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
         }
-        // Cancel safe: both branches only wait.
-        tokio::select! {
-            () = clock.wait_until(ends_at.map(|at| at.max(clock.now() + RETRY_INTERVAL))) => {}
-            changed = committed.changed() => {
-                if changed.is_err() {
-                    return;
-                }
-            }
-        }
+        self.propose_at = Some(self.clock.now() + RETRY_INTERVAL);
     }
 }
 

@@ -6,16 +6,23 @@ use std::time::Duration;
 use config::Valid;
 use config::valid::Node;
 use forwarding::{DeviceError, InterfacePlan};
-use runtime::{Clock, Shutdown, watch};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
+use types::Instant;
 
 use super::running::RunningConfig;
 use crate::plan;
 use crate::plan::redundancy::GroupAssignment;
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
-/// How often the network devices are polled.
+/// The interval at which the devices are checked after a link event or a commit. Each check reads the sysctls of only
+/// one device, so checks continue for `SETTLE_TIME`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The interval otherwise, for settings whose change the kernel does not report.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum delay between attempts to open a device that failed to open. Also the interval at which the VRRP settings
 /// are refreshed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -53,8 +60,8 @@ fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<Devic
 }
 
 /// Joins the device errors into one sentence.
-pub(crate) fn join_errors(obstacles: &[DeviceError]) -> String {
-    let mut messages: Vec<_> = obstacles.iter().map(ToString::to_string).collect();
+pub(crate) fn join_errors(errors: &[DeviceError]) -> String {
+    let mut messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
     // Several interfaces may be on one device.
     messages.dedup();
     messages.join(", and ")
@@ -71,45 +78,69 @@ pub(crate) struct DeviceWatcher {
     pub(crate) running: watch::Receiver<RunningConfig>,
     /// Publishes the virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
+    /// Link events and commits.
+    pub(crate) inputs: Inputs,
+    pub(crate) schedule: CheckSchedule,
+}
+
+#[derive(Default)]
+pub(crate) struct CheckSchedule {
+    check_at: Instant,
+    /// No check runs before this time, however many events arrive.
+    earliest: Instant,
+    /// The delay after the last check. It doubles with each failure.
+    pause: Duration,
+    settles_at: Instant,
+    /// When the VRRP settings are next refreshed.
+    update_at: Instant,
+}
+
+impl Actor for DeviceWatcher {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.schedule.check_at)
+    }
+
+    async fn handle(&mut self, event: Event<InputChanged>, now: Instant) {
+        if event != Event::Deadline {
+            self.schedule.check_at = self.schedule.earliest;
+            self.schedule.settles_at = now + SETTLE_TIME;
+            self.schedule.update_at = now;
+            if self.running.has_changed() == Ok(true) {
+                self.update_redundancy_groups().await;
+            }
+            return;
+        }
+        // This reopens devices that were recreated or have appeared.
+        let has_changed = self.data_plane.config().refresh_devices().await;
+        let schedule = &mut self.schedule;
+        // A device may disappear while it is being opened.
+        let factor = if has_changed.is_err() { 2 } else { 0 };
+        schedule.pause = (schedule.pause * factor).clamp(POLL_INTERVAL, RETRY_INTERVAL);
+        schedule.earliest = self.clock.now() + schedule.pause;
+        schedule.check_at = if has_changed.is_err() || now < schedule.settles_at {
+            schedule.earliest
+        } else {
+            self.clock.next_tick(IDLE_INTERVAL)
+        };
+        let has_changed = has_changed.unwrap_or_else(|error| {
+            let error = format!("{:#}", anyhow::Error::from(error));
+            tracing::warn!(%error, "cannot apply a change of network devices; retrying");
+            true
+        });
+        if has_changed || now >= schedule.update_at {
+            schedule.update_at = now + RETRY_INTERVAL;
+            self.update_redundancy_groups().await;
+        }
+    }
 }
 
 impl DeviceWatcher {
-    /// Polls the devices until the node stops.
-    pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
-        let start = self.clock.now();
-        let (mut poll_at, mut update_at, mut pause) =
-            (start, start + RETRY_INTERVAL, POLL_INTERVAL);
-        loop {
-            // Cancel safe: all three branches only wait.
-            let has_changed = tokio::select! {
-                Ok(()) = self.running.changed() => true,
-                () = self.clock.wait_until(Some(poll_at)) => {
-                    let has_changed = self.refresh_devices().await;
-                    // A device may disappear while it is being opened. Back off exponentially on repeated failures.
-                    pause = if has_changed.is_err() { (pause * 2).min(RETRY_INTERVAL) } else { POLL_INTERVAL };
-                    poll_at = self.clock.now() + pause;
-                    has_changed.unwrap_or(true)
-                }
-                () = shutdown.requested() => return,
-            };
-            let now = self.clock.now();
-            if has_changed || now >= update_at {
-                self.update_redundancy_groups().await;
-                update_at = now + RETRY_INTERVAL;
-            }
-        }
-    }
-
-    /// Makes the data plane reopen devices that were recreated or have appeared. Returns whether anything changed.
-    async fn refresh_devices(&self) -> anyhow::Result<bool> {
-        let followed = self.data_plane.config().refresh_devices().await;
-        followed.map_err(|error| {
-            let error = anyhow::Error::from(error);
-            tracing::warn!(error = %format!("{error:#}"), "cannot apply a change of network devices; retrying");
-            error
-        })
-    }
-
     async fn update_redundancy_groups(&mut self) {
         let running = self.running.get_and_update();
         let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
@@ -130,7 +161,9 @@ impl DeviceWatcher {
             data_plane.interfaces().kernel_conflicts()
         });
         match update.await {
-            Ok(found) => drop(self.kernel_addresses.send(found)),
+            Ok(found) => {
+                self.kernel_addresses.send_if_changed(found);
+            }
             Err(error) => tracing::error!(%error, "cannot update the VRRP interfaces"),
         }
     }

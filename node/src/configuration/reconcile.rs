@@ -11,6 +11,7 @@ use forwarding::ReconfigureError;
 use raft::Control;
 use raft_state::port_block::{PREASSIGNED, not_granted, preassigned};
 use raft_state::{ClusterGeneration, ControlState};
+use runtime::actor::{Actor, Event};
 use runtime::{Clock, Shutdown, watch};
 use types::{Instant, NodeId, Revision};
 
@@ -33,34 +34,19 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A committed revision that failed to apply on this node.
-pub(crate) struct ApplyFailure {
+struct ApplyFailure {
     revision: Revision,
     why: String,
     /// When to retry.
     retry_at: Instant,
 }
 
-/// Logs that a Raft group has stopped, and waits for shutdown. Forwarding needs no quorum, so the node continues with
-/// its current state, and readiness reports the fault.
-pub(crate) async fn wait_after_group_stopped(group: &str, shutdown: &mut Shutdown) {
-    if !shutdown.is_requested() {
-        tracing::error!(
-            group,
-            "Raft group stopped on this node; forwarding continues"
-        );
-    }
-    shutdown.requested().await;
-}
-
-/// Applies the control group's state to this node.
+/// The actor that applies the control group's state to this node, and publishes the running configuration.
 pub(crate) struct Reconciler {
     pub(crate) process: ProcessParams,
     pub(crate) grouping: GroupAssignment,
     pub(crate) site: NodeIdentity,
-    /// The nodes that share the preassigned NAT port blocks; empty until the first iteration.
-    pub(crate) nodes: Vec<NodeId>,
-    /// The cluster generation in which the other NAT port blocks were granted; `None` until the first iteration.
-    pub(crate) grants_generation: Option<ClusterGeneration>,
+    pub(crate) committed: watch::Receiver<ControlState>,
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) data_plane: forwarding::Handle,
@@ -68,64 +54,90 @@ pub(crate) struct Reconciler {
     pub(crate) running: watch::Sender<RunningConfig>,
     pub(crate) leases: watch::Receiver<dhcp::Leases>,
     pub(crate) fetched: watch::Receiver<Fetched>,
-    pub(crate) apply_failure: Option<ApplyFailure>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
+    pub(crate) progress: Progress,
 }
 
-impl Reconciler {
-    /// Applies every committed change until the node stops.
-    pub(crate) async fn run(mut self) {
-        let mut committed = self.control.watch();
-        let mut deadline = Deadline::resume(
-            &self.control.state(),
-            self.clock.unix_millis(),
-            self.clock.now(),
-        );
-        loop {
-            // Read the cluster generation before the state, so that a newer generation is handled in the next
-            // iteration.
-            let cluster_generation = self.control.cluster_generation().cluster_generation;
-            let has_caught_up = self.control.has_caught_up();
-            let state = committed.get_and_update();
-            let now = self.clock.now();
-            let ends_at = deadline
-                .follow(&state, now)
-                .filter(|_| previous(&state).is_some());
-            let is_overdue = ends_at.is_some_and(|at| at <= now);
-            self.reconcile(&state, cluster_generation, has_caught_up, is_overdue)
-                .await;
-            let joining = (!has_caught_up).then(|| self.clock.now() + CATCH_UP_POLL_INTERVAL);
-            let refused = self.apply_failure.as_ref().map(|refused| refused.retry_at);
-            let unapplied = self
-                .has_new_inputs()
-                .then(|| self.clock.now() + RETRY_INTERVAL);
-            let again = [joining, refused, unapplied, ends_at.filter(|_| !is_overdue)]
-                .into_iter()
-                .flatten()
-                .min();
-            // Cancel safe: all four branches only wait.
-            let changed = tokio::select! {
-                changed = committed.changed() => changed,
-                Ok(()) = self.leases.changed() => Ok(()),
-                Ok(()) = self.fetched.changed() => Ok(()),
-                () = self.clock.wait_until(again) => Ok(()),
-            };
-            if changed.is_err() {
-                // The deadline also applies after the control group has stopped.
-                if ends_at.is_some() {
-                    tokio::select! {
-                        () = self.shutdown.requested() => return,
-                        () = self.clock.wait_until(ends_at) => {}
-                    }
-                    self.apply_failure = None;
-                    self.apply_committed(&state, has_caught_up, true).await;
-                }
-                return wait_after_group_stopped("control", &mut self.shutdown).await;
+/// What the reconciler has applied so far, and its timers.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The nodes that share the preassigned NAT port blocks.
+    nodes: Vec<NodeId>,
+    /// The cluster generation in which the other NAT port blocks were granted.
+    grants_generation: Option<ClusterGeneration>,
+    apply_failure: Option<ApplyFailure>,
+    confirmation: Option<Deadline>,
+    has_caught_up: bool,
+    has_group_stopped: bool,
+    wake_at: Option<Instant>,
+}
+
+/// A message to the [`Reconciler`].
+pub(crate) enum Input {
+    /// The committed state, a DHCP client's lease or a fetched address-set has changed.
+    Changed,
+    /// The control group has stopped on this node.
+    GroupStopped,
+}
+
+impl Actor for Reconciler {
+    type Message = Input;
+
+    async fn receive(&mut self) -> Option<Input> {
+        // Cancel safe: all branches only wait.
+        tokio::select! {
+            changed = self.committed.changed(), if !self.progress.has_group_stopped => {
+                Some(changed.map_or(Input::GroupStopped, |()| Input::Changed))
             }
+            Ok(()) = self.leases.changed() => Some(Input::Changed),
+            Ok(()) = self.fetched.changed() => Some(Input::Changed),
+            else => std::future::pending().await,
         }
     }
 
+    fn deadline(&self) -> Option<Instant> {
+        self.progress.wake_at
+    }
+
+    async fn handle(&mut self, event: Event<Input>, now: Instant) {
+        if matches!(event, Event::Message(Input::GroupStopped)) {
+            // Forwarding needs no quorum, so the last committed state and its confirmation deadline still apply.
+            self.progress.has_group_stopped = true;
+            if !self.shutdown.is_requested() {
+                tracing::error!(
+                    group = "control",
+                    "Raft group stopped on this node; forwarding continues"
+                );
+            }
+            return;
+        }
+        // Read the cluster generation before the state, so that a newer generation is handled at the next event.
+        let cluster_generation = self.control.cluster_generation().cluster_generation;
+        if !self.progress.has_group_stopped {
+            self.progress.has_caught_up = self.control.has_caught_up();
+        }
+        let (state, has_caught_up) = (self.committed.get_and_update(), self.progress.has_caught_up);
+        let resume = || Deadline::resume(&state, self.clock.unix_millis(), now);
+        let confirmation = self.progress.confirmation.get_or_insert_with(resume);
+        let ends_at = confirmation
+            .follow(&state, now)
+            .filter(|_| previous(&state).is_some());
+        let is_overdue = ends_at.is_some_and(|at| at <= now);
+        self.reconcile(&state, cluster_generation, has_caught_up, is_overdue)
+            .await;
+        let (now, progress) = (self.clock.now(), &self.progress);
+        let deadlines = [
+            (!has_caught_up && !progress.has_group_stopped).then_some(now + CATCH_UP_POLL_INTERVAL),
+            progress.apply_failure.as_ref().map(|it| it.retry_at),
+            self.has_new_inputs().then_some(now + RETRY_INTERVAL),
+            ends_at.filter(|_| !is_overdue),
+        ];
+        self.progress.wake_at = deadlines.into_iter().flatten().min();
+    }
+}
+
+impl Reconciler {
     async fn reconcile(
         &mut self,
         state: &Arc<ControlState>,
@@ -142,11 +154,11 @@ impl Reconciler {
         self.apply_inputs().await;
         let running = self.running.cloned();
         let nodes = self.site.nodes();
-        if nodes != self.nodes {
+        if nodes != self.progress.nodes {
             assign_preassigned_blocks(&self.data_plane, &nodes, &self.site, &running);
-            self.nodes = nodes;
+            self.progress.nodes = nodes;
         }
-        let is_new = has_caught_up && cluster_generation != self.grants_generation;
+        let is_new = has_caught_up && cluster_generation != self.progress.grants_generation;
         for address in translated_addresses(&running, &self.site) {
             let granted = state.granted(self.process.node, address);
             self.data_plane.nat_ports().grant(address, &granted);
@@ -159,7 +171,7 @@ impl Reconciler {
             }
         }
         if is_new {
-            self.grants_generation = cluster_generation;
+            self.progress.grants_generation = cluster_generation;
         }
     }
 
@@ -177,14 +189,15 @@ impl Reconciler {
             self.running.get().is_replaced_by(state, has_caught_up)
         };
         if !is_replaced {
-            self.apply_failure = None;
+            self.progress.apply_failure = None;
             return;
         }
         let (revision, now) = (state.revision(), self.clock.now());
         let before = self
+            .progress
             .apply_failure
             .take_if(|before| before.revision != revision || before.retry_at <= now);
-        if self.apply_failure.is_some() {
+        if self.progress.apply_failure.is_some() {
             return;
         }
         let (state, cache) = (Arc::clone(state), self.cache.clone());
@@ -204,7 +217,7 @@ impl Reconciler {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
             }
             let retry_at = self.clock.now() + RETRY_INTERVAL;
-            self.apply_failure = Some(ApplyFailure {
+            self.progress.apply_failure = Some(ApplyFailure {
                 revision,
                 why,
                 retry_at,
@@ -260,7 +273,7 @@ impl Reconciler {
                 | ReconfigureError::Stopped(_)),
             ) => return Err(error.into()),
         }
-        assign_preassigned_blocks(&self.data_plane, &self.nodes, &self.site, &next);
+        assign_preassigned_blocks(&self.data_plane, &self.progress.nodes, &self.site, &next);
         tracing::info!(%revision, unconfirmed = next.reverted.map(|it| it.0), "configuration applied");
         self.running.send(next);
         Ok(())

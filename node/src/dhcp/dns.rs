@@ -1,43 +1,67 @@
 //! Carries DNS packets between the punt path and the forwarder's namespace.
 
+use std::io;
 use std::sync::Arc;
 
-use ::dhcp::{DnsTraffic, Plan, query_source};
+use ::dhcp::{DnsNetwork, DnsPort, DnsTraffic, Plan, query_source};
 use forwarding::{PuntHandle, PuntService, PuntSocket, PuntVerdict, Subscription, flow_of};
 use runtime::watch;
-use types::{DropReason, Endpoint, MacAddr};
+use types::{DropReason, Endpoint, Giid, MacAddr};
 use wire::{Frame, Payload, rewrite};
 
 const PORT: u16 = 53;
 /// Answers have their own rate limit, which queries cannot use up.
 const ANSWERS: PuntVerdict = PuntVerdict::AcceptClass(1);
 
-pub(super) async fn carry(
-    mut socket: PuntSocket,
+#[derive(Clone)]
+pub(super) struct DnsDataPlane(pub(super) PuntHandle);
+
+pub(super) struct Port {
+    socket: PuntSocket,
     punt: PuntHandle,
-    mut plan: watch::Receiver<Plan>,
-    traffic: DnsTraffic,
-) {
-    let mut packets = punt.subscribe(PuntService::Dns);
-    plan.mark_changed();
-    let send = |frame: &mut [u8], offload| {
-        traffic.outbound(frame);
-        punt.send_routed(frame, offload);
-    };
-    loop {
-        // Cancel safe: a frame is taken only when its branch wins.
-        tokio::select! {
-            Ok(()) = plan.changed() => set_filter(&packets, plan.get_and_update()),
-            mut punted = packets.next() => match address_to_forwarder(&mut punted.frame) {
-                Some(()) => {
-                    traffic.inbound(&punted.frame);
-                    socket.send(&punted.frame, punted.offload);
-                }
-                None => punt.count_drop(DropReason::Malformed),
-            },
-            received = socket.receive(send) => {
-                if let Err(error) = received {
-                    return tracing::error!(%error, "cannot receive from the DNS forwarder");
+    packets: Subscription,
+    plan: watch::Receiver<Plan>,
+}
+
+impl DnsNetwork for DnsDataPlane {
+    type Port = Port;
+
+    fn is_active(&self, interface: Giid) -> bool {
+        self.0.is_active(interface)
+    }
+
+    fn open(&self, ifindex: u32, mut plan: watch::Receiver<Plan>) -> io::Result<Port> {
+        plan.mark_changed();
+        Ok(Port {
+            socket: PuntSocket::open(ifindex)?,
+            punt: self.0.clone(),
+            packets: self.0.subscribe(PuntService::Dns),
+            plan,
+        })
+    }
+}
+
+impl DnsPort for Port {
+    async fn carry(&mut self, traffic: &mut DnsTraffic) -> io::Error {
+        loop {
+            let send = |frame: &mut [u8], offload| {
+                traffic.outbound(frame);
+                self.punt.send_routed(frame, offload);
+            };
+            // Cancel safe: a frame is taken only when its branch wins.
+            tokio::select! {
+                Ok(()) = self.plan.changed() => set_filter(&self.packets, self.plan.get()),
+                mut punted = self.packets.next() => match address_to_forwarder(&mut punted.frame) {
+                    Some(()) => {
+                        traffic.inbound(&punted.frame);
+                        self.socket.send(&punted.frame, punted.offload);
+                    }
+                    None => self.punt.count_drop(DropReason::Malformed),
+                },
+                received = self.socket.receive(send) => {
+                    if let Err(error) = received {
+                        return error;
+                    }
                 }
             }
         }

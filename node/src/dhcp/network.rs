@@ -1,12 +1,10 @@
-//! Implements the `dhcp` crate's access to the data plane and the peer.
+//! Implements the DHCP actor's access to the running configuration and the data plane.
 
-use std::io;
-use std::net::Ipv4Addr;
-use std::sync::OnceLock;
-use std::time::Duration;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
-use ::dhcp::{Acknowledgement, DnsTraffic, Network, Peer, Plan, Task, Update};
-use forwarding::PuntSocket;
+use ::dhcp::{Input, Network, Plan};
+use forwarding::Subscription;
 use forwarding::io::port::Offload;
 use nix::net::if_::if_nametoindex;
 use runtime::watch;
@@ -14,36 +12,42 @@ use types::{DropReason, Giid, MacAddr};
 use wire::arp::Station;
 
 use super::arp::ArpSocket;
-use crate::peer::rpc::{PeerClient, Request, is_reachable};
+use crate::configuration::running::RunningConfig;
+use crate::process::site::NodeIdentity;
 
-/// How long an ACK waits for the peer's disk.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-
-pub(crate) struct DataPlane {
+pub(super) struct DataPlane {
     pub(super) handle: forwarding::Handle,
-    pub(super) peer: PeerClient,
-    pub(super) plan: watch::Receiver<Plan>,
+    pub(super) site: NodeIdentity,
+    pub(super) running: watch::Receiver<RunningConfig>,
+    pub(super) role_changes: watch::Receiver<()>,
+    /// The frames for servers and relay agents.
+    pub(super) server: Subscription,
+    /// The frames for clients. They have their own queue, so that a flood of requests cannot displace them.
+    pub(super) client: Subscription,
     /// Opened for the first probe.
-    pub(super) arp: OnceLock<ArpSocket>,
-}
-
-impl Peer for DataPlane {
-    fn is_reachable(&self) -> bool {
-        self.peer
-            .site
-            .peer()
-            .is_some_and(|it| is_reachable(&self.peer.cluster, it.name.as_str()))
-    }
-
-    async fn exchange(&self, update: Update) -> Option<Acknowledgement> {
-        self.peer
-            .call(Request::Leases(update), PEER_TIMEOUT)
-            .await
-            .ok()?
-    }
+    pub(super) arp: Option<ArpSocket>,
 }
 
 impl Network for DataPlane {
+    async fn next(&mut self) -> Input {
+        // Cancel safe: a frame is taken only when its branch wins.
+        tokio::select! {
+            punted = self.server.next() => Input::Frame(punted.interface, punted.frame),
+            punted = self.client.next() => Input::Frame(punted.interface, punted.frame),
+            Ok(()) = self.running.changed() => Input::Configuration,
+            Ok(()) = self.role_changes.changed() => Input::Interfaces,
+        }
+    }
+
+    fn replan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
+        let running = self.running.get();
+        let located = crate::plan::locate(&running.valid, &self.site.router, &self.site.node);
+        let plan = located.map(|(router, node)| Plan::new(router, node, last_resolvers));
+        let plan = Arc::new(plan.unwrap_or_default());
+        set_filters(&self.server, &self.client, &plan);
+        plan
+    }
+
     fn active_mac(&self, interface: Giid) -> Option<MacAddr> {
         let punt = self.handle.punt();
         let mac = punt
@@ -70,10 +74,10 @@ impl Network for DataPlane {
         self.handle.punt().send_routed(frame, Offload::None);
     }
 
-    fn probe(&self, interface: Giid, address: Ipv4Addr) {
-        if self.arp.get().is_none() {
+    fn probe(&mut self, interface: Giid, address: Ipv4Addr) {
+        if self.arp.is_none() {
             match ArpSocket::open() {
-                Ok(socket) => drop(self.arp.set(socket)),
+                Ok(socket) => self.arp = Some(socket),
                 Err(error) => return tracing::warn!(%error, %address, "cannot probe the address"),
             }
         }
@@ -89,8 +93,7 @@ impl Network for DataPlane {
         }
     }
 
-    fn probe_replies(&self) -> Vec<Station> {
-        let plan = self.plan.get();
+    fn probe_replies(&self, plan: &Plan) -> Vec<Station> {
         let topology = self.handle.punt().topology();
         let on_served_device = |(ifindex, sender): (u32, Station)| {
             let (giid, _) = plan
@@ -100,20 +103,34 @@ impl Network for DataPlane {
             let device = topology.by_giid(*giid)?.plan.device.as_str();
             (if_nametoindex(device) == Ok(ifindex)).then_some(sender)
         };
-        let replies = self.arp.get().into_iter().flat_map(ArpSocket::replies);
+        let replies = self.arp.iter().flat_map(ArpSocket::replies);
         replies.filter_map(on_served_device).collect()
     }
 
     fn count_drop(&self, reason: DropReason) {
         self.handle.punt().count_drop(reason);
     }
+}
 
-    fn carry_dns(&self, ifindex: u32, traffic: DnsTraffic) -> io::Result<Task> {
-        Ok(Box::pin(super::dns::carry(
-            PuntSocket::open(ifindex)?,
-            self.handle.punt(),
-            self.plan.clone(),
-            traffic,
-        )))
-    }
+fn set_filters(server: &Subscription, client: &Subscription, current: &Arc<Plan>) {
+    let plan = Arc::clone(current);
+    server.set_filter(move |packet| {
+        let (giid, ip) = (packet.interface.giid, packet.ip);
+        let is_request = packet.is_active
+            && (plan.servers.contains_key(&giid) || plan.relays.contains_key(&giid));
+        let is_reply = || {
+            plan.relays
+                .values()
+                .any(|it| it.address == ip.dst && it.servers.iter().any(|server| *server == ip.src))
+        };
+        (packet.is_local && (is_request || is_reply())).into()
+    });
+    let plan = Arc::clone(current);
+    client.set_filter(move |packet| {
+        let is_unbound = || packet.interface.addresses.iter().all(|it| it.ip.is_ipv6());
+        (packet.is_active
+            && plan.clients.contains_key(&packet.interface.giid)
+            && (packet.is_local || is_unbound()))
+        .into()
+    });
 }

@@ -35,8 +35,7 @@ pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
         .and_then(|it| it.split_whitespace().next())
     {
         Some(version) => check.otherwise_ok(format!("dnsmasq {version}")),
-
-        None => check.skip("not installed; only the DHCP server and DNS forwarder need it"),
+        None => check.skip("not installed; only the DNS forwarder needs it"),
     }
 }
 

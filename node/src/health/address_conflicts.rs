@@ -6,7 +6,7 @@ use std::time::Duration;
 use types::Instant;
 use vrrp::{GroupStatus, StateName};
 
-use super::{HealthMonitor, PollState};
+use super::{HealthMonitor, HealthState};
 
 /// How long an address conflict is reported after its last packet. Hosts resolve their gateway again within a minute,
 /// which reveals a conflict that persists.
@@ -30,10 +30,10 @@ impl HealthMonitor {
     pub(super) fn address_conflicts(
         &self,
         statuses: &[Arc<GroupStatus>],
-        memory: &mut PollState,
+        history: &mut HealthState,
         now: Instant,
     ) -> (Vec<String>, Vec<String>) {
-        let mut contested = self.defend_addresses(statuses, memory, now);
+        let mut contested = self.defend_addresses(statuses, history, now);
         contested.extend(vrrpv2_routers(statuses, now));
         contested.extend(foreign_routers(statuses, now));
         (contested, self.kernel_addresses.cloned())
@@ -44,7 +44,7 @@ impl HealthMonitor {
     fn defend_addresses(
         &self,
         statuses: &[Arc<GroupStatus>],
-        memory: &mut PollState,
+        history: &mut HealthState,
         now: Instant,
     ) -> Vec<String> {
         let mut claims = self.data_plane.status().address_conflicts();
@@ -79,13 +79,13 @@ impl HealthMonitor {
                 })
             })
             .collect();
-        let is_due = memory.defended_at.is_none_or(|at| {
+        let is_due = history.defended_at.is_none_or(|at| {
             newest.last_seen_at + ARP_LOCKTIME_MARGIN > at
                 && now.saturating_since(at) >= DEFEND_INTERVAL
         });
         let is_recent = |at: Instant| now.saturating_since(at) < LOG_INTERVAL;
-        if is_due && !memory.conflict_logged_at.is_some_and(is_recent) {
-            memory.conflict_logged_at = Some(now);
+        if is_due && !history.conflict_logged_at.is_some_and(is_recent) {
+            history.conflict_logged_at = Some(now);
             tracing::warn!(
                 event = "address-conflict",
                 found = found.join("; "),
@@ -93,7 +93,7 @@ impl HealthMonitor {
             );
         }
         if is_due {
-            memory.defended_at = Some(now);
+            history.defended_at = Some(now);
             self.roles
                 .iter()
                 .for_each(|role| role.redundancy.announce());

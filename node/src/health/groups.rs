@@ -1,5 +1,6 @@
 //! Collects the state of each redundancy group for the HA verdict.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -131,7 +132,8 @@ impl HealthMonitor {
 
     /// The configured interface names of these virtual routers, which are the same on both nodes.
     fn interface_names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
-        let interfaces = self.data_plane.interfaces().list();
+        // The list queries the kernel, and is usually not needed.
+        let interfaces = LazyCell::new(|| self.data_plane.interfaces().list());
         let name = |member: &MemberStatus| {
             let found = interfaces.iter().find(|found| found.giid == member.giid);
             found.map_or_else(|| member.device.as_str().into(), |found| found.name.clone())
@@ -150,12 +152,16 @@ fn missing_advertisements(
     now: Instant,
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
-        let listens = member.advertises && member.state == StateName::Backup && member.link_up;
-        let timeout =
-            (member.interval.duration() * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
-        let since = member.last_advert_at.max(member.last_change);
-        is_active_there && listens && now.saturating_since(since.unwrap_or_default()) > timeout
+        is_active_there && advertisement_deadline(member).is_some_and(|at| now >= at)
     })
+}
+
+/// When the advertisements for a Backup virtual router count as missing, unless another one arrives.
+pub(super) fn advertisement_deadline(member: &MemberStatus) -> Option<Instant> {
+    let listens = member.advertises && member.state == StateName::Backup && member.link_up;
+    let timeout = member.interval.duration() * MAX_MISSED_ADVERTISEMENTS;
+    let since = member.last_advert_at.max(member.last_change);
+    listens.then(|| since.unwrap_or_default() + timeout.max(MIN_ADVERTISEMENT_TIMEOUT))
 }
 
 /// The virtual routers on whose device this standby node has lost a tracked neighbour, if the active node has lost

@@ -14,7 +14,7 @@ const MAX_MESSAGE_BYTES: usize = 300;
 const MAX_NAMED: usize = 5;
 
 /// The state of all services of this node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ServiceReport {
     /// Most severe first.
     pub(crate) faults: Vec<ServiceFault>,

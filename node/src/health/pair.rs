@@ -14,12 +14,12 @@ use types::{Epoch, Instant, PeerState, Revision};
 use vrrp::{GroupStatus as Redundancy, NeighborReachability};
 
 use super::groups::{devices_with_filtered_advertisements, devices_without_advertisements};
-use super::{HealthMonitor, PollState};
+use super::{HealthMonitor, HealthState};
 use crate::configuration::restart;
 use crate::process::site::Peer;
 use crate::replication::drift::DriftStatus;
 
-/// The peer counts as unresponsive after this long without a Raft message. Messages normally arrive several times a
+/// The peer counts as unresponsive after this long without a Raft message. Messages normally arrive at least once a
 /// second.
 const PEER_RAFT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -35,15 +35,14 @@ impl HealthMonitor {
         groups: [&GroupStatus; 2],
         storage: StorageFacts,
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
-        poll_state: &mut PollState,
+        history: &mut HealthState,
         now: Instant,
     ) -> NodeFacts {
         let [control, state] = groups.map(quorum);
         let (address_conflicts, kernel_addresses) =
-            self.address_conflicts(redundancy, poll_state, now);
+            self.address_conflicts(redundancy, history, now);
         let since_check = drift.at.map(|at| now.saturating_since(at));
         let verified_ago = drift.stats.comparison.verified_ago;
-        // `traffic_faults` borrows it too, and nested borrows deadlock with a commit between them.
         let valid = Arc::clone(&self.running.get().valid);
         NodeFacts {
             name: self.site.node.clone(),
@@ -90,7 +89,7 @@ impl HealthMonitor {
                 .map(|(since_check, ago)| since_check + ago),
             storage,
             has_waiting_candidates: self.cluster.control.cluster_generation().candidates_full,
-            traffic: self.traffic_faults(&mut poll_state.drops, now),
+            traffic: self.traffic_faults(&mut history.drops, now),
             routing: self.routing.get().faults.clone(),
         }
     }
@@ -98,7 +97,7 @@ impl HealthMonitor {
     pub(super) fn pair_facts(
         &self,
         here: NodeFacts,
-        (peer, poll_state): (Option<Peer>, &mut PollState),
+        (peer, history): (Option<Peer>, &mut HealthState),
         groups: [&GroupStatus; 2],
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         now: Instant,
@@ -116,18 +115,20 @@ impl HealthMonitor {
             })
             .collect();
         let peer_status = drift.status_of(peer.as_ref());
-        let report = peer_status
-            .filter(|peer| peer.is_fresh(now) && Some(peer.at) > poll_state.peer_down_at);
+        let report =
+            peer_status.filter(|peer| peer.is_fresh(now) && Some(peer.at) > history.peer_down_at);
         let running = report.map(|peer| peer.report.facts.running);
-        let differing_revision = poll_state
-            .persistent_peer_revision(running.filter(|there| *there != here.running), now);
+        let differing_revision =
+            history.persistent_peer_revision(running.filter(|there| *there != here.running), now);
         let has_invalid_datagrams =
-            poll_state.has_invalid_datagrams(redundancy.first().map(Arc::as_ref), now);
+            history.has_invalid_datagrams(redundancy.first().map(Arc::as_ref), now);
         let state_matches = peer_status.and_then(|peer| peer.state_matches);
         let active_there = redundancy
             .iter()
             .filter_map(|status| peer_active_epoch(status))
             .max();
+        let committed = self.cluster.control.state();
+        let candidates = committed.candidates().iter();
         PairFacts {
             maintenance: self.maintenance(),
             overdue_standby: self.find_overdue_standby(redundancy, peer.as_ref()),
@@ -146,7 +147,7 @@ impl HealthMonitor {
                 has_invalid_datagrams,
                 // Wait before blaming the heartbeats: a peer that has just died also answered Raft a moment ago.
                 responds_to_raft: is_raft_responsive(&peer, groups[0])
-                    && now.saturating_since(poll_state.peer_seen_at.unwrap_or_default())
+                    && now.saturating_since(history.peer_seen_at.unwrap_or_default())
                         > PEER_RAFT_TIMEOUT,
                 clock_offset: clock_offset(&peer, groups[0]),
                 differing_revision,
@@ -156,14 +157,7 @@ impl HealthMonitor {
             witness: witness(groups),
             links,
             state_matches,
-            candidates: self
-                .cluster
-                .control
-                .state()
-                .candidates()
-                .iter()
-                .map(|(name, _)| name.clone())
-                .collect(),
+            candidates: candidates.map(|(name, _)| name.clone()).collect(),
         }
     }
 
@@ -189,7 +183,7 @@ impl HealthMonitor {
     }
 }
 
-impl PollState {
+impl HealthState {
     /// Summarizes the free disk space and the damaged stores for the HA verdict.
     pub(super) fn storage(&self, health: &StorageHealth, facts: &ReadinessFacts) -> StorageFacts {
         let damaged = self.damaged_stores.iter();

@@ -3,7 +3,7 @@
 use ha::verdict::DISK_LOW_PERCENT;
 use raft::StorageHealth;
 
-use super::PollState;
+use super::HealthState;
 
 /// The alarm clears when free space is this many percentage points above the limit.
 const HYSTERESIS_PERCENT: u8 = 2;
@@ -36,7 +36,7 @@ impl DiskAlarm {
     }
 }
 
-impl PollState {
+impl HealthState {
     /// Logs when the low-disk-space alarm is raised or cleared. The store itself logs when it is blocked by a full
     /// disk.
     pub(super) fn check_disk_space(&mut self, storage: &StorageHealth) {

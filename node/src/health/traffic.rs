@@ -33,7 +33,7 @@ impl HealthMonitor {
             }
             last.1.is_some_and(|at| now - at < FAULT_HOLD_TIME)
         };
-        let (measured, running) = (Some(self.measurements()), self.running.cloned());
+        let (measured, running) = (Some(self.measurements()), self.running.get());
         let routing = self.routing.get();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
         let mut names: Vec<_> = routing

@@ -3,66 +3,116 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use forwarding::{Advertiser, AdvertiserPlan, PuntService};
+use forwarding::{Advertiser, PuntService, Punted, Subscription};
+use runtime::actor::{Actor, Event};
+use runtime::watch;
 use types::{Giid, Instant};
 use wire::ndp::Station;
 use wire::packet::parse;
 use wire::{Frame, IpPacket};
 
-use super::context::{Context, ticker};
+use super::context::Context;
 use crate::plan;
+use crate::process::inputs::Inputs;
 
-pub(super) async fn run(context: &Context) {
-    let Context { site, punt, .. } = context;
-    let mut solicitations = punt.subscribe(PuntService::RouterDiscovery);
-    let (mut advertisers, mut seen, mut ticker) = (BTreeMap::new(), None, ticker());
-    loop {
-        ticker.tick().await;
-        let now = context.clock.now();
-        if let (inputs, true) = context.inputs(&mut seen)
-            && let Ok((_, node)) = plan::locate(&inputs.valid, &site.router, &site.node)
-        {
-            let plans = plan::router_advertisements::compile(node, &inputs.topology);
-            let enabled: BTreeSet<Giid> = plans.keys().copied().collect();
-            solicitations.set_filter(move |it| {
-                (it.is_active && enabled.contains(&it.interface.giid)).into()
-            });
-            apply(&mut advertisers, plans, now);
-        }
-        while let Some(punted) = solicitations.try_next() {
-            if let Some(advertiser) = advertisers.get_mut(&punted.interface)
-                && let Ok(Frame::Ip(IpPacket {
-                    src: IpAddr::V6(ip),
-                    src_mac: mac,
-                    ..
-                })) = parse(&punted.frame)
-            {
-                advertiser.solicited(Station { mac, ip }, now);
+pub(super) enum Message {
+    Plan,
+    Role,
+    Solicitation(Punted),
+}
+
+pub(super) struct Advertisers {
+    context: Context,
+    plan_changes: Inputs,
+    role_changes: watch::Receiver<()>,
+    solicitations: Subscription,
+    by_interface: BTreeMap<Giid, Advertiser>,
+    deadline: Option<Instant>,
+}
+
+impl Actor for Advertisers {
+    type Message = Message;
+
+    async fn receive(&mut self) -> Option<Message> {
+        // Cancel safe: no branch consumes input until it completes.
+        Some(tokio::select! {
+            _ = self.plan_changes.changed() => Message::Plan,
+            Ok(()) = self.role_changes.changed(), if !self.by_interface.is_empty() => Message::Role,
+            punted = self.solicitations.next() => Message::Solicitation(punted),
+        })
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+        match event {
+            Event::Started | Event::Message(Message::Plan) => self.configure(now),
+            Event::Message(Message::Solicitation(first)) => {
+                self.solicited(&first, now);
+                while let Some(punted) = self.solicitations.try_next() {
+                    self.solicited(&punted, now);
+                }
             }
+            Event::Message(Message::Role) | Event::Deadline => {}
         }
-        advertisers.retain(|_, it| !it.has_stopped(now));
-        for (&giid, advertiser) in &mut advertisers {
-            // The standby does not forward on its unshared interfaces either.
-            let is_active = punt.is_active(giid) && context.roles.is_active();
-            advertiser.poll(is_active, now, |frame| punt.send_frame(giid, frame));
-        }
+        self.by_interface.retain(|_, it| !it.has_stopped(now));
+        let Context { punt, roles, .. } = &self.context;
+        let deadlines = self
+            .by_interface
+            .iter_mut()
+            .filter_map(|(&giid, advertiser)| {
+                // The standby does not forward on its unshared interfaces either.
+                let is_active = punt.is_active(giid) && roles.is_active();
+                advertiser.poll(is_active, now, |frame| punt.send_frame(giid, frame));
+                advertiser.next_deadline(is_active)
+            });
+        self.deadline = deadlines.min();
     }
 }
 
-fn apply(
-    advertisers: &mut BTreeMap<Giid, Advertiser>,
-    mut plans: BTreeMap<Giid, AdvertiserPlan>,
-    now: Instant,
-) {
-    for (giid, advertiser) in &mut *advertisers {
-        match plans.remove(giid) {
-            Some(plan) => advertiser.update(plan, now),
-            None => advertiser.disable(now),
+impl Advertisers {
+    pub(super) fn new(context: Context) -> Self {
+        Self {
+            plan_changes: context.plan_changes(),
+            role_changes: context.roles.changes(),
+            solicitations: context.punt.subscribe(PuntService::RouterDiscovery),
+            by_interface: BTreeMap::new(),
+            deadline: None,
+            context,
         }
     }
-    advertisers.extend(
-        plans
-            .into_iter()
-            .map(|(giid, plan)| (giid, Advertiser::new(plan))),
-    );
+
+    fn configure(&mut self, now: Instant) {
+        let (site, running) = (&self.context.site, self.context.running.get());
+        let Ok((_, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+            return;
+        };
+        let mut plans = plan::router_advertisements::compile(node, &self.context.punt.topology());
+        let enabled: BTreeSet<Giid> = plans.keys().copied().collect();
+        self.solicitations
+            .set_filter(move |it| (it.is_active && enabled.contains(&it.interface.giid)).into());
+        for (giid, advertiser) in &mut self.by_interface {
+            match plans.remove(giid) {
+                Some(plan) => advertiser.update(plan, now),
+                None => advertiser.disable(now),
+            }
+        }
+        for (giid, plan) in plans {
+            self.by_interface.insert(giid, Advertiser::new(plan));
+        }
+    }
+
+    fn solicited(&mut self, punted: &Punted, now: Instant) {
+        if let Some(advertiser) = self.by_interface.get_mut(&punted.interface)
+            && let Ok(Frame::Ip(IpPacket {
+                src: IpAddr::V6(ip),
+                src_mac: mac,
+                ..
+            })) = parse(&punted.frame)
+        {
+            advertiser.solicited(Station { mac, ip }, now);
+        }
+    }
 }

@@ -9,16 +9,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use forwarding::{PuntHandle, PuntService, PuntSocket, Punted, flow_of};
+use forwarding::{PuntHandle, PuntService, PuntSocket, flow_of};
 use ipnet::IpNet;
 use nix::sched::{CloneFlags, unshare};
 use runtime::watch;
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
-use types::{DropReason, Endpoint, MacAddr, Protocol};
-use wire::{Frame, rewrite};
+use types::{Endpoint, Protocol};
 
 use super::netlink::{Netlink, Veth};
-use super::service_link::translate;
+use super::service_link::deliver;
 
 /// Every path carries this size, so the sockets need no path MTU discovery.
 const MTU: u16 = 1_280;
@@ -146,20 +145,9 @@ async fn carry(
                 }
             }
             punted = replies.next() => {
-                deliver(&mut socket, punted).unwrap_or_else(|reason| punt.count_drop(reason));
+                let delivered = deliver(&mut socket, punted, |ip| Some(source(ip)));
+                delivered.unwrap_or_else(|reason| punt.count_drop(reason));
             }
         }
     }
-}
-
-fn deliver(socket: &mut PuntSocket, mut punted: Punted) -> Result<(), DropReason> {
-    let Frame::Ip(ip) = wire::packet::parse(&punted.frame)? else {
-        return Err(DropReason::Malformed);
-    };
-    let mut flow = flow_of(&ip);
-    flow.dst.ip = source(ip.dst);
-    translate(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
-    rewrite::set_macs(&mut punted.frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
-    socket.send(&punted.frame, punted.offload);
-    Ok(())
 }

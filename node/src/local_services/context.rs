@@ -2,22 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
 
-use config::Valid;
 use forwarding::PuntHandle;
-use forwarding::model::plan::Topology;
 use runtime::{Clock, watch};
-use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::configuration::running::RunningConfig;
+use crate::process::inputs::Inputs;
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
-/// Local services poll the roles and the plan, so the heartbeat threads do no work for them.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
+#[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
@@ -26,43 +20,24 @@ pub(crate) struct Context {
     pub(crate) running: watch::Receiver<RunningConfig>,
 }
 
-/// The configuration, and the data plane's plan, which also changes with devices and leases.
-#[derive(Clone)]
-pub(super) struct Inputs {
-    pub(super) valid: Arc<Valid>,
-    pub(super) topology: Arc<Topology>,
-}
-
 impl Context {
-    /// Returns the current inputs and whether they differ from `seen`, which it updates.
-    pub(super) fn inputs(&self, seen: &mut Option<Inputs>) -> (Inputs, bool) {
-        let valid = Arc::clone(&self.running.get().valid);
-        let now = Inputs {
-            valid,
-            topology: self.punt.topology(),
-        };
-        let is_same = seen.replace(now.clone()).is_some_and(|old| {
-            Arc::ptr_eq(&old.valid, &now.valid) && Arc::ptr_eq(&old.topology, &now.topology)
-        });
-        (now, !is_same)
+    /// Wakes for a new configuration, and for a new plan of the data plane, which also follows devices and leases.
+    pub(super) fn plan_changes(&self) -> Inputs {
+        Inputs::default()
+            .with(self.running.clone())
+            .with(self.punt.topology_changes())
     }
 }
 
-pub(super) fn ticker() -> Interval {
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticker
-}
-
 /// The program behind one port of a host service.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Listener {
     pub(crate) is_open: bool,
     /// A hook may run the program only while this node is active.
     pub(crate) may_follow_role: bool,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Status {
     /// By the name and port of the host service.
     pub(crate) listeners: BTreeMap<String, Listener>,

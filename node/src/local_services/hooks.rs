@@ -2,7 +2,6 @@
 //!
 //! Changes are not queued. After a group's hooks have run, they run again if its role then differs.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -11,10 +10,14 @@ use anyhow::{Context as _, anyhow, ensure};
 use config::bootstrap::{Hook, HookRole};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Pid, User};
-use runtime::{Shutdown, watch};
+use runtime::actor::{Actor, Event};
+use runtime::watch;
 use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
+use types::Instant;
 
-use super::context::{Context, Status, ticker};
+use super::context::{Context, Status};
+use crate::roles::switchover::Role;
 
 /// For all remaining hooks of a stopping node; less than the time that its tasks get.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,103 +27,129 @@ const SETPRIV: &str = "/usr/bin/setpriv";
 /// The search path of a hook that has its own user.
 const MINIMAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Returns at shutdown, after the standby hooks.
-pub(super) async fn run(
-    context: &Context,
-    hooks: &[Hook],
-    status: &watch::Sender<Status>,
-    shutdown: Shutdown,
-) {
-    let mut stop = shutdown.clone();
-    if hooks.is_empty() {
-        return stop.requested().await;
+pub(super) struct HookRunner {
+    hooks: Vec<Hook>,
+    node: String,
+    status: watch::Sender<Status>,
+    role_changes: watch::Receiver<()>,
+    /// Each redundancy group, with the role for which its hooks last ran. A node without groups has one entry, `None`.
+    groups: Vec<(Option<Role>, Option<HookRole>)>,
+    /// Runs the hooks of one role change. Dropping it kills the current hook.
+    running: JoinSet<()>,
+}
+
+impl Actor for HookRunner {
+    /// A role may have changed, or the hooks of one change have finished.
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        let is_finished = self.running.join_next().await.is_some();
+        if !is_finished && (self.hooks.is_empty() || self.role_changes.changed().await.is_err()) {
+            return std::future::pending().await;
+        }
+        Some(())
     }
-    let deadline = async {
-        stop.requested().await;
-        tokio::time::sleep(STOP_TIMEOUT).await;
-    };
-    // Cancel safe: a cancelled hook is killed.
-    tokio::select! {
-        () = follow_roles(context, hooks, status, &shutdown) => {}
-        () = deadline => tracing::warn!("hooks did not finish before the node stopped"),
+
+    async fn handle(&mut self, _: Event<()>, _: Instant) {
+        self.start_next(false);
+    }
+
+    async fn stop(mut self) {
+        let standby_hooks =
+            async { while self.running.join_next().await.is_some() || self.start_next(true) {} };
+        if tokio::time::timeout(STOP_TIMEOUT, standby_hooks)
+            .await
+            .is_err()
+        {
+            tracing::warn!("hooks did not finish before the node stopped");
+            self.running.shutdown().await;
+        }
     }
 }
 
-async fn follow_roles(
-    context: &Context,
-    hooks: &[Hook],
-    status: &watch::Sender<Status>,
-    shutdown: &Shutdown,
-) {
-    let mut groups: Vec<_> = context
-        .roles
-        .iter()
-        .map(|role| (role.name.as_str(), Some(role)))
-        .collect();
-    if groups.is_empty() {
-        groups.push(("", None));
-    }
-    for name in hooks.iter().filter_map(|it| it.group.as_ref()) {
-        if groups.iter().all(|(group, _)| *group != name.as_str()) {
-            report(
-                status,
-                name.as_str(),
-                &[format!(
-                    "a hook in node.toml names the unknown redundancy group {name}"
-                )],
-            );
+impl HookRunner {
+    pub(super) fn new(context: &Context, hooks: Vec<Hook>, status: watch::Sender<Status>) -> Self {
+        let roles = &context.roles;
+        for name in hooks.iter().filter_map(|it| it.group.as_ref()) {
+            if roles.iter().all(|it| it.name.as_str() != name.as_str()) {
+                let error =
+                    format!("a hook in node.toml names the unknown redundancy group {name}");
+                report(&status, name.as_str(), &[error]);
+            }
+        }
+        let mut groups: Vec<_> = roles.iter().map(|it| (Some(it.clone()), None)).collect();
+        if groups.is_empty() {
+            groups.push((None, None));
+        }
+        Self {
+            hooks,
+            node: context.site.node.clone(),
+            status,
+            role_changes: roles.changes(),
+            groups,
+            running: JoinSet::new(),
         }
     }
-    let (mut announced, mut ticker, mut is_stopping) = (BTreeMap::new(), ticker(), false);
-    while !is_stopping {
-        ticker.tick().await;
-        is_stopping = shutdown.is_requested();
-        for &(group, state) in &groups {
-            let is_standby = is_stopping || state.is_some_and(|it| !it.is_active());
-            let role = if is_standby {
+
+    /// Starts the hooks of the first group whose role has changed. Returns whether there was one.
+    fn start_next(&mut self, is_stopping: bool) -> bool {
+        for (state, last_role) in &mut self.groups {
+            let role = if is_stopping || state.as_ref().is_some_and(|it| !it.is_active()) {
                 HookRole::Standby
             } else {
                 HookRole::Active
             };
-            if announced.insert(group, role) == Some(role) {
-                continue;
+            if last_role.replace(role) != Some(role) {
+                let group = state
+                    .as_ref()
+                    .map(|it| it.name.to_string())
+                    .unwrap_or_default();
+                let (hooks, node, status) =
+                    (self.hooks.clone(), self.node.clone(), self.status.clone());
+                self.running.spawn(async move {
+                    report(&status, &group, &run(&hooks, role, &group, &node).await);
+                });
+                return true;
             }
-            let applies = |hook: &&Hook| {
-                hook.role.is_none_or(|it| it == role)
-                    && hook.group.as_ref().is_none_or(|it| it.as_str() == group)
-            };
-            let environment = [
-                ("TANDEM_ROLE", role.as_str()),
-                ("TANDEM_GROUP", group),
-                ("TANDEM_NODE", &context.site.node),
-            ];
-            let mut errors = Vec::new();
-            for hook in hooks.iter().filter(applies) {
-                tracing::info!(program = %hook.program.display(), role = role.as_str(), group, "running hook");
-                if let Err(error) = execute(hook, environment).await {
-                    errors.push(format!(
-                        "{} hook {} failed: {error:#}",
-                        role.as_str(),
-                        hook.program.display()
-                    ));
-                }
-            }
-            report(status, group, &errors);
+        }
+        false
+    }
+}
+
+/// Runs the hooks that apply to `role` and `group`, and returns their failures.
+async fn run(hooks: &[Hook], role: HookRole, group: &str, node: &str) -> Vec<String> {
+    let applies = |hook: &&Hook| {
+        hook.role.is_none_or(|it| it == role)
+            && hook.group.as_ref().is_none_or(|it| it.as_str() == group)
+    };
+    let (role, mut errors) = (role.as_str(), Vec::new());
+    let environment = [
+        ("TANDEM_ROLE", role),
+        ("TANDEM_GROUP", group),
+        ("TANDEM_NODE", node),
+    ];
+    for hook in hooks.iter().filter(applies) {
+        let program = hook.program.display();
+        tracing::info!(%program, role, group, "running hook");
+        if let Err(error) = execute(hook, environment).await {
+            errors.push(format!("{role} hook {program} failed: {error:#}"));
         }
     }
+    errors
 }
 
 fn report(status: &watch::Sender<Status>, group: &str, errors: &[String]) {
     for error in errors {
         tracing::error!(group, "{error}");
     }
-    status.send_modify(|status| {
-        status.hook_errors.remove(group);
+    status.send_if_modified(|status| {
+        let had_errors = status.hook_errors.remove(group).is_some();
         if !errors.is_empty() {
             status
                 .hook_errors
                 .insert(group.to_owned(), errors.join("; "));
         }
+        had_errors || !errors.is_empty()
     });
 }
 

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use config::Valid;
 use config::valid::Node;
-use forwarding::PuntService;
+use forwarding::{PuntService, Subscription};
+use runtime::actor::{Actor, Event};
 use runtime::watch;
 use types::Instant;
 
-use super::context::{Context, Status, ticker};
+use super::context::{Context, Status};
 use super::service_link::{self, ServiceLink};
 use super::{host_interfaces, listeners};
 use crate::plan::{self, host_services::HostServices};
+use crate::process::inputs::Inputs;
 use crate::process::site::NodeIdentity;
 
 /// Other programs can undo the setup: systemd-networkd, for one, deletes foreign routing rules.
@@ -23,11 +25,11 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) async fn prepare(valid: &Valid, site: &NodeIdentity) {
     clean_up().await;
     if let Ok((_, node)) = plan::locate(valid, &site.router, &site.node) {
-        let _reported_by_run = ensure_interfaces(node).await;
+        let _reported_by_the_actor = ensure_interfaces(node).await;
     }
 }
 
-pub(super) async fn clean_up() {
+async fn clean_up() {
     let results = [
         service_link::delete().await,
         host_interfaces::delete_others(&[]).await,
@@ -37,58 +39,105 @@ pub(super) async fn clean_up() {
     }
 }
 
-pub(super) async fn run(context: &Context, has_hooks: bool, status: &watch::Sender<Status>) {
-    let Context {
-        site, punt, clock, ..
-    } = context;
-    let (mut packets, mut link) = (punt.subscribe(PuntService::Host), ServiceLink::default());
-    let (mut seen, mut ticker, mut next_repair) = (None, ticker(), Instant::START);
-    loop {
-        // Cancel safe: all three take nothing until they complete.
-        tokio::select! {
-            punted = packets.next() => {
-                link.deliver(punted).unwrap_or_else(|reason| punt.count_drop(reason));
-                continue;
+pub(super) struct HostLinks {
+    context: Context,
+    has_hooks: bool,
+    status: watch::Sender<Status>,
+    plan_changes: Inputs,
+    packets: Subscription,
+    link: ServiceLink,
+    /// `None` without host services and host interfaces.
+    repair_at: Option<Instant>,
+}
+
+impl Actor for HostLinks {
+    /// The plan has changed.
+    type Message = ();
+
+    /// Carries the packets of host services while it waits.
+    async fn receive(&mut self) -> Option<()> {
+        let punt = &self.context.punt;
+        let mut plan_changed = std::pin::pin!(self.plan_changes.changed());
+        loop {
+            // Cancel safe: no branch consumes input until it completes.
+            tokio::select! {
+                punted = self.packets.next() => {
+                    self.link.deliver(punted).unwrap_or_else(|reason| punt.count_drop(reason));
+                }
+                () = self.link.forward_replies(punt) => tokio::task::consume_budget().await,
+                _ = &mut plan_changed => return Some(()),
             }
-            () = link.forward_replies(punt) => {
-                tokio::task::consume_budget().await;
-                continue;
-            }
-            _ = ticker.tick() => {}
         }
-        let (inputs, has_changed) = context.inputs(&mut seen);
-        let Ok((router, node)) = plan::locate(&inputs.valid, &site.router, &site.node) else {
-            continue;
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.repair_at
+    }
+
+    async fn handle(&mut self, event: Event<()>, _: Instant) {
+        let (site, running) = (&self.context.site, self.context.running.get());
+        self.repair_at = None;
+        let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+            return;
         };
-        if has_changed {
-            let services = Arc::new(HostServices::compile(router, node, &inputs.topology));
-            link.services = Arc::clone(&services);
-            packets.set_filter(move |candidate| services.verdict(candidate));
+        if event != Event::Deadline {
+            let topology = self.context.punt.topology();
+            let services = Arc::new(HostServices::compile(router, node, &topology));
+            self.link.services = Arc::clone(&services);
+            self.packets
+                .set_filter(move |candidate| services.verdict(candidate));
             if let Err(error) = host_interfaces::delete_others(&node.device_interfaces).await {
                 tracing::warn!("{error:#}");
             }
         }
-        if has_changed || clock.now() >= next_repair {
-            repair(node, &mut link, status).await;
-            let listeners = listeners::check(&link.services, has_hooks);
-            status.send_modify(|status| status.listeners = listeners);
-            next_repair = clock.now() + REPAIR_INTERVAL;
-        }
+        self.repair(node).await;
+    }
+
+    async fn stop(self) {
+        drop(self);
+        clean_up().await;
     }
 }
 
-async fn repair(node: &Node, link: &mut ServiceLink, status: &watch::Sender<Status>) {
-    let mut errors = ensure_interfaces(node).await;
-    if let Err(error) = link.ensure().await {
-        errors.insert(service_link::DEVICE.to_owned(), format!("{error:#}"));
+impl HostLinks {
+    pub(super) fn new(context: Context, has_hooks: bool, status: watch::Sender<Status>) -> Self {
+        Self {
+            has_hooks,
+            status,
+            plan_changes: context.plan_changes(),
+            packets: context.punt.subscribe(PuntService::Host),
+            link: ServiceLink::default(),
+            repair_at: None,
+            context,
+        }
     }
-    if !errors.is_empty() && errors != status.get().device_errors {
-        tracing::error!(?errors, "cannot configure a link to Linux; retrying");
+
+    async fn repair(&mut self, node: &Node) {
+        let mut errors = ensure_interfaces(node).await;
+        if let Err(error) = self.link.ensure().await {
+            errors.insert(service_link::DEVICE.to_owned(), format!("{error:#}"));
+        }
+        let before = self.status.get();
+        if !errors.is_empty() && errors != before.device_errors {
+            tracing::error!(?errors, "cannot configure a link to Linux; retrying");
+        }
+        let listeners = listeners::check(&self.link.services, self.has_hooks);
+        let is_used = !errors.is_empty()
+            || !listeners.is_empty()
+            || self.link.services.addresses().next().is_some()
+            || node
+                .device_interfaces
+                .iter()
+                .any(|it| it.host_device.is_some());
+        self.repair_at = is_used.then(|| self.context.clock.next_tick(REPAIR_INTERVAL));
+        // The hooks run on this thread too, so their errors cannot change in between.
+        self.status.send_if_changed(Status {
+            listeners,
+            device_errors: errors,
+            hook_errors: before.hook_errors.clone(),
+            web_addresses: self.link.web_addresses(),
+        });
     }
-    status.send_modify(|status| {
-        status.device_errors = errors;
-        status.web_addresses = link.web_addresses();
-    });
 }
 
 /// Returns the errors by device name.

@@ -84,21 +84,9 @@ impl ServiceLink {
     }
 
     /// Passes an admitted packet to Linux.
-    pub(super) fn deliver(&mut self, mut punted: Punted) -> Result<(), DropReason> {
-        let Frame::Ip(ip) = parse(&punted.frame)? else {
-            return Err(DropReason::Malformed);
-        };
-        let mut flow = flow_of(&ip);
-        flow.dst.ip = *self
-            .map
-            .to_internal
-            .get(&ip.dst)
-            .ok_or(DropReason::NoService)?;
-        translate(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
-        rewrite::set_macs(&mut punted.frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
+    pub(super) fn deliver(&mut self, punted: Punted) -> Result<(), DropReason> {
         let (_, socket) = self.socket.as_mut().ok_or(DropReason::EgressDown)?;
-        socket.send(&punted.frame, punted.offload);
-        Ok(())
+        deliver(socket, punted, |ip| self.map.to_internal.get(&ip).copied())
     }
 
     /// Waits for packets from Linux, and routes those from the port of a service. Cancel safe.
@@ -149,8 +137,25 @@ pub(super) async fn delete() -> Result<()> {
     netlink.delete(PEER).await
 }
 
+/// Sends a packet to Linux, with its destination replaced by the `internal` address.
+pub(super) fn deliver(
+    socket: &mut PuntSocket,
+    mut punted: Punted,
+    internal: impl Fn(IpAddr) -> Option<IpAddr>,
+) -> Result<(), DropReason> {
+    let Frame::Ip(ip) = parse(&punted.frame)? else {
+        return Err(DropReason::Malformed);
+    };
+    let mut flow = flow_of(&ip);
+    flow.dst.ip = internal(ip.dst).ok_or(DropReason::NoService)?;
+    translate(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
+    rewrite::set_macs(&mut punted.frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
+    socket.send(&punted.frame, punted.offload);
+    Ok(())
+}
+
 /// Rewrites a packet to `flow`. An ICMP error quotes the reverse of `flow`, and gets the addresses `outer`.
-pub(super) fn translate(
+fn translate(
     frame: &mut [u8],
     ip: &IpPacket,
     outer: (IpAddr, IpAddr),

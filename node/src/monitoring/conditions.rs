@@ -56,7 +56,7 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
         found.add_router_condition(
             "unconfirmed-commit",
             &revision,
-            super::confirm::alarm_message(&ctx.running.get(), &revision, &until),
+            crate::configuration::confirm::alarm_message(&ctx.running.get(), &revision, &until),
         );
     }
     found.all
@@ -170,7 +170,7 @@ impl ConditionList<'_> {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
                     self.add_router_condition(kind, "", failed.found).next_step =
-                        Some(failed.next_step)
+                        Some(failed.next_step);
                 }
             }
         }

@@ -1,13 +1,14 @@
-//! The task that owns the journal. It evaluates alarms once a second, and merges entries from operators and
-//! the peer.
+//! The actor that owns the journal. It evaluates alarms once a second, and merges entries from operators and the peer.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::{
-    AlarmEvaluator, Author, EntryPayload, EventNote, Journal, JournalView, SequenceParity, Topic,
+    AlarmEvaluator, Author, Entry, EntryPayload, EventNote, Journal, JournalView, SequenceParity,
+    Topic, VersionVector,
 };
-use runtime::{Mailbox, watch};
+use runtime::actor::{Actor, Event};
+use runtime::{Mailbox, Subsystem, watch};
 use tokio::sync::oneshot;
 use types::Instant;
 
@@ -15,18 +16,67 @@ use super::Monitor;
 use super::commits::Commits;
 use super::peer_losses::PeerLosses;
 use super::state_changes::StateTracker;
-use crate::peer::rpc::MAX_JOURNAL_BATCH;
-use crate::records::{JournalInput, JournalSnapshot};
+use crate::peer::replicator::{Outcome, Stream};
+use crate::peer::rpc::{MAX_JOURNAL_BATCH, PeerClient, Request, UNREACHABLE_AFTER};
+use crate::records::{JournalInput, JournalSnapshot, Records};
 
-/// Interval between journal requests to the peer, and the timeout of each request.
-const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for fetching the peer's journal before a local entry is written.
 const PRE_WRITE_FETCH_TIMEOUT: Duration = Duration::from_millis(200);
-/// After this long without a reply from the peer, the alarm conditions that it reported are considered stale.
+/// Each node announces its changes, so this only bounds the time to notice a peer that stops answering.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// After the peer has been silent for this long, the alarm conditions that it reported are considered stale.
 const PEER_STALE_AFTER: Duration = Duration::from_secs(10);
 
-struct JournalTask<'a> {
-    ctx: &'a Monitor,
+/// Starts the journal actor and its replication. `stored` delivers the contents of the file.
+pub(super) fn start(
+    ctx: &Monitor,
+    stored: oneshot::Receiver<Journal>,
+    inputs: Mailbox<JournalInput>,
+    snapshot: watch::Sender<JournalSnapshot>,
+    subsystem: &mut Subsystem,
+) {
+    let (view, now) = (&ctx.view, ctx.view.clock.now());
+    let stream = JournalStream {
+        records: ctx.records.clone(),
+        peer: ctx.peer.clone(),
+        seen: Arc::default(),
+        peer_vector: ctx.records.peer_vector.subscribe(),
+    };
+    view.replicator.spawn(stream, subsystem);
+    let actor = JournalActor {
+        ctx: ctx.clone(),
+        stored,
+        inputs,
+        snapshot,
+        author: Author {
+            node: view.site.node.clone(),
+            life: view.clock.unix_nanos(now),
+        },
+        evaluator: AlarmEvaluator::new(&view.site.node, &JournalView::default(), now),
+        journal: Journal::default(),
+        is_changed: false,
+        states: StateTracker::default(),
+        commits: Commits::default(),
+        losses: PeerLosses::default(),
+        reported_drops: 0,
+        audited: 0,
+    };
+    subsystem.spawn_actor("journal", view.clock, actor);
+}
+
+enum Message {
+    Input(Box<JournalInput>),
+    Commit,
+    /// The thread statistics have been sampled, which happens once a second.
+    Sample,
+}
+
+struct JournalActor {
+    ctx: Monitor,
+    stored: oneshot::Receiver<Journal>,
+    inputs: Mailbox<JournalInput>,
+    snapshot: watch::Sender<JournalSnapshot>,
     author: Author,
     journal: Journal,
     /// Whether the journal has changed since the last published snapshot.
@@ -35,100 +85,86 @@ struct JournalTask<'a> {
     states: StateTracker,
     commits: Commits,
     losses: PeerLosses,
-    peer_replied_at: Instant,
     /// The number of entries dropped from the full input queue that the journal has already reported.
     reported_drops: u64,
     audited: u64,
 }
 
-/// Runs the journal task until the health monitor stops.
-pub(crate) async fn run(
-    ctx: &Monitor,
-    found: oneshot::Receiver<Journal>,
-    mut inputs: Mailbox<JournalInput>,
-    board: &watch::Sender<JournalSnapshot>,
-) {
-    let journal = merge_peer_journal(ctx, found.await.unwrap_or_default()).await;
-    let now = ctx.view.clock.now();
-    let mut task = JournalTask {
-        ctx,
-        author: Author {
-            node: ctx.view.site.node.clone(),
-            life: ctx.view.clock.unix_nanos(now),
-        },
-        evaluator: AlarmEvaluator::new(&ctx.view.site.node, &JournalView::of(&journal), now),
-        journal,
-        is_changed: false,
-        states: StateTracker::default(),
-        commits: Commits::default(),
-        losses: PeerLosses::default(),
-        peer_replied_at: now,
-        reported_drops: 0,
-        audited: 0,
-    };
-    task.write(
-        EventNote::new(
-            Topic::System,
-            concat!("the node has started, version ", env!("CARGO_PKG_VERSION")),
-        )
-        .into(),
-    );
-    let (mut stats, mut waiting) = (ctx.view.thread_stats.clone(), Vec::new());
-    let mut running = ctx.view.running.clone();
-    loop {
-        task.publish(board);
-        waiting
-            .drain(..)
-            .for_each(|done: oneshot::Sender<()>| done.send(()).unwrap_or_default());
+impl Actor for JournalActor {
+    type Message = Message;
+
+    async fn receive(&mut self) -> Option<Message> {
         // Cancel safe: no branch consumes input until it completes.
         tokio::select! {
-            Some(post) = inputs.next() => {
-                let batch: Vec<_> = [post].into_iter().chain(std::iter::from_fn(|| inputs.try_next())).take(MAX_JOURNAL_BATCH).collect();
-                if batch.iter().any(|post| matches!(post, JournalInput::Local(..))) {
-                    task.sync_with_peer().await;
-                }
-                waiting.extend(batch.into_iter().filter_map(|post| task.handle_input(post)));
-            }
-            Ok(()) = running.changed() => task.record_commits(),
-            news = stats.changed() => match news {
-                Ok(()) => task.poll(board),
-                Err(_) => return,
-            },
+            input = self.inputs.next() => input.map(Box::new).map(Message::Input),
+            Ok(()) = self.ctx.view.running.changed() => Some(Message::Commit),
+            Ok(()) = self.ctx.view.thread_stats.changed() => Some(Message::Sample),
         }
+    }
+
+    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+        match event {
+            Event::Started => self.load().await,
+            Event::Message(Message::Input(first)) => self.handle_inputs(*first).await,
+            Event::Message(Message::Commit) => self.record_commits(),
+            Event::Message(Message::Sample) | Event::Deadline => {
+                self.record_changes(now);
+                self.evaluate_alarms(now);
+            }
+        }
+        self.publish();
     }
 }
 
-impl JournalTask<'_> {
-    /// Merges the peer's newest entries before a local write, so that earlier actions on the peer get lower sequence
-    /// numbers.
-    async fn sync_with_peer(&mut self) {
-        // Do not delay failover events by waiting for a failed peer. If there is a redundancy group, heartbeats detect
-        // the failure first.
-        let roles = &self.ctx.view.roles;
-        if roles.first().is_some() && !roles.is_peer_reachable() {
-            return;
+impl JournalActor {
+    /// Merges the file and the peer's entries, so that a new or returning node continues the sequence numbers.
+    async fn load(&mut self) {
+        self.journal = (&mut self.stored).await.unwrap_or_default();
+        for _ in 0..=Journal::CAPACITY / MAX_JOURNAL_BATCH {
+            if self.fetch(FETCH_TIMEOUT).await < MAX_JOURNAL_BATCH {
+                break;
+            }
         }
-        if let Ok(entries) = self
-            .ctx
-            .peer
-            .fetch_journal(self.journal.version_vector(), PRE_WRITE_FETCH_TIMEOUT)
-            .await
-        {
-            self.handle_input(JournalInput::FromPeer(entries));
-        }
+        let (view, now) = (JournalView::of(&self.journal), self.ctx.view.clock.now());
+        self.evaluator = AlarmEvaluator::new(&self.author.node, &view, now);
+        let message = concat!("the node has started, version ", env!("CARGO_PKG_VERSION"));
+        self.write(EventNote::new(Topic::System, message).into());
     }
 
-    fn handle_input(&mut self, post: JournalInput) -> Option<oneshot::Sender<()>> {
-        match post {
-            JournalInput::Local(fact, done) => {
-                self.write(fact);
-                done
+    /// Merges one batch of the peer's entries, and returns their number.
+    async fn fetch(&mut self, timeout: Duration) -> usize {
+        let request = Request::Journal(self.journal.version_vector());
+        let reply = self.ctx.peer.call(request, timeout).await;
+        let entries: Vec<Entry> = reply.unwrap_or_default();
+        let count = entries.len();
+        self.is_changed |= self.journal.merge(entries);
+        count
+    }
+
+    async fn handle_inputs(&mut self, first: JournalInput) {
+        let queued = std::iter::from_fn(|| self.inputs.try_next()).take(MAX_JOURNAL_BATCH);
+        let batch: Vec<_> = std::iter::once(first).chain(queued).collect();
+        // Earlier actions on the peer must get lower sequence numbers, but failover events must not wait for a failed
+        // peer. If there is a redundancy group, heartbeats detect the failure first.
+        let roles = &self.ctx.view.roles;
+        if batch.iter().any(|it| matches!(it, JournalInput::Local(..)))
+            && (roles.first().is_none() || roles.is_peer_reachable())
+        {
+            self.fetch(PRE_WRITE_FETCH_TIMEOUT).await;
+        }
+        let mut waiting = Vec::new();
+        for input in batch {
+            match input {
+                JournalInput::Local(payload, done) => {
+                    self.write(payload);
+                    waiting.extend(done);
+                }
+                JournalInput::FromPeer(entries) => self.is_changed |= self.journal.merge(entries),
             }
-            JournalInput::FromPeer(entries) => {
-                self.peer_replied_at = self.ctx.view.clock.now();
-                self.is_changed |= self.journal.merge(entries);
-                None
-            }
+        }
+        self.publish();
+        for done in waiting {
+            let _caller_is_gone = done.send(());
         }
     }
 
@@ -138,46 +174,37 @@ impl JournalTask<'_> {
         }
     }
 
-    fn poll(&mut self, board: &watch::Sender<JournalSnapshot>) {
+    fn record_changes(&mut self, now: Instant) {
         self.record_commits();
-        let now = self.ctx.view.clock.now();
-        let losses = self
-            .losses
-            .poll_events(&self.ctx.view.data_plane.status().peers().paths, now);
-        let losses = losses.into_iter().map(EntryPayload::from);
-        for fact in self
-            .states
-            .poll_changes(&self.ctx.view)
-            .into_iter()
-            .chain(losses)
-        {
-            self.write(fact);
+        let view = &self.ctx.view;
+        let peers = view.data_plane.status().peers();
+        let losses = self.losses.poll_events(&peers.paths, now);
+        let changes = self.states.poll_changes(view).into_iter();
+        for payload in changes.chain(losses.into_iter().map(EntryPayload::from)) {
+            self.write(payload);
         }
-        let lost = self.ctx.view.records.dropped_entries();
-        if lost > self.reported_drops {
-            let message = format!(
-                "{} calls were not recorded: the journal queue was full",
-                lost - self.reported_drops
-            );
+        let drops = self.ctx.view.records.dropped_entries();
+        let new = drops - std::mem::replace(&mut self.reported_drops, drops);
+        if new > 0 {
+            let message = format!("{new} calls were not recorded: the journal queue was full");
             self.write(EventNote::new(Topic::Audit, &message).into());
-            self.reported_drops = lost;
         }
-        let mut conditions = super::conditions::current_conditions(&self.ctx.view);
+    }
+
+    fn evaluate_alarms(&mut self, now: Instant) {
+        let view = &self.ctx.view;
+        let mut conditions = super::conditions::current_conditions(view);
         conditions.extend(self.losses.conditions());
-        let peer = self
-            .ctx
-            .view
-            .site
-            .peer()
-            .filter(|_| now - self.peer_replied_at < PEER_STALE_AFTER);
-        let picture = Arc::clone(&board.get().view);
-        for fact in self.evaluator.evaluate(
-            &conditions,
-            &picture,
+        let streams = view.replicator.streams();
+        let lag = streams.get(JournalStream::LABEL).map(|it| it.lag(now));
+        let is_current = lag.unwrap_or_default() + UNREACHABLE_AFTER < PEER_STALE_AFTER;
+        let peer = view.site.peer().filter(|_| is_current);
+        let (peer, old) = (
             peer.as_ref().map(|it| it.name.as_str()),
-            now,
-        ) {
-            if let EntryPayload::Holds { key, message } = &fact {
+            self.snapshot.get(),
+        );
+        for payload in self.evaluator.evaluate(&conditions, &old.view, peer, now) {
+            if let EntryPayload::Holds { key, message } = &payload {
                 tracing::info!(
                     event = "alarm",
                     kind = key.kind,
@@ -185,79 +212,81 @@ impl JournalTask<'_> {
                     "see 'tandem show alarms'"
                 );
             }
-            self.write(fact);
+            self.write(payload);
         }
-        board.send_modify(|board| board.conditions = conditions.into());
+        if *old.conditions != *conditions {
+            (self.snapshot).send_modify(|it| it.conditions = conditions.into());
+        }
     }
 
-    fn write(&mut self, fact: EntryPayload) {
-        self.write_at(self.ctx.view.clock.unix_millis(), fact);
+    fn write(&mut self, payload: EntryPayload) {
+        self.write_at(self.ctx.view.clock.unix_millis(), payload);
     }
 
-    fn write_at(&mut self, unix_ms: u64, fact: EntryPayload) {
+    fn write_at(&mut self, unix_ms: u64, payload: EntryPayload) {
         self.audited +=
-            u64::from(matches!(&fact, EntryPayload::Noted(note) if note.topic == Topic::Audit));
+            u64::from(matches!(&payload, EntryPayload::Noted(note) if note.topic == Topic::Audit));
         let peer = self.ctx.view.site.peer();
-        let lane = SequenceParity::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
-        self.journal.write(&self.author, lane, unix_ms, fact);
+        let peer = peer.as_ref().map(|it| it.name.as_str());
+        let parity = SequenceParity::of(&self.author.node, peer);
+        self.journal.write(&self.author, parity, unix_ms, payload);
         self.is_changed = true;
     }
 
-    fn publish(&mut self, board: &watch::Sender<JournalSnapshot>) {
+    fn publish(&mut self) {
         if std::mem::take(&mut self.is_changed) {
-            let next = (
-                Arc::new(self.journal.clone()),
-                Arc::new(JournalView::of(&self.journal)),
-            );
-            board.send_modify(|board| {
-                (board.journal, board.view) = next;
-                board.audited = self.audited;
+            self.snapshot.send_modify(|snapshot| {
+                snapshot.journal = Arc::new(self.journal.clone());
+                snapshot.view = Arc::new(JournalView::of(&self.journal));
+                snapshot.audited = self.audited;
             });
         }
     }
 }
 
-/// Returns `journal` merged with the peer's entries, if the peer replies, so that a new or returning node continues the
-/// sequence numbers.
-async fn merge_peer_journal(ctx: &Monitor, mut journal: Journal) -> Journal {
-    for _ in 0..=Journal::CAPACITY / MAX_JOURNAL_BATCH {
-        let entries = ctx
-            .peer
-            .fetch_journal(journal.version_vector(), PEER_POLL_INTERVAL)
-            .await
-            .unwrap_or_default();
-        let is_all = entries.len() < MAX_JOURNAL_BATCH;
-        journal.merge(entries);
-        if is_all {
-            break;
-        }
-    }
-    journal
+/// Fetches the entries that this node lacks. A request carries the sender's version vector, so it also announces new
+/// entries: a node sends one when its own journal or the peer's vector has changed.
+struct JournalStream {
+    records: Records,
+    peer: PeerClient,
+    seen: Arc<Journal>,
+    peer_vector: watch::Receiver<VersionVector>,
 }
 
-/// Periodically fetches the peer's journal entries that this node lacks.
-pub(crate) async fn follow_peer(ctx: &Monitor) {
-    loop {
-        let known = ctx.view.records.snapshot.get().journal.version_vector();
-        let answer = ctx.peer.fetch_journal(known, PEER_POLL_INTERVAL).await;
-        let is_behind = answer
-            .as_ref()
-            .is_ok_and(|entries| entries.len() >= MAX_JOURNAL_BATCH);
-        if let Ok(entries) = answer
-            && ctx
-                .records
-                .journal_inputs
-                .send(JournalInput::FromPeer(entries))
-                .await
-                .is_err()
-        {
-            return;
+impl Stream for JournalStream {
+    const ACTOR: &'static str = "journal replication";
+    const LABEL: &'static str = "events";
+
+    fn refresh_interval(&self) -> Option<Duration> {
+        // The journal is empty until it has been loaded.
+        self.seen.entries().next().map(|_| REFRESH_INTERVAL)
+    }
+
+    async fn changed(&mut self) -> Result<(), watch::Closed> {
+        let is_new = |it: &JournalSnapshot| !Arc::ptr_eq(&it.journal, &self.seen);
+        // Cancel safe: both branches only wait.
+        tokio::select! {
+            snapshot = self.records.snapshot.wait_for(is_new) => self.seen = Arc::clone(&snapshot?.journal),
+            result = self.peer_vector.changed() => result?,
         }
-        tokio::time::sleep(if is_behind {
-            PEER_POLL_INTERVAL / 20
+        Ok(())
+    }
+
+    async fn exchange(&mut self) -> Outcome {
+        let known = self.records.snapshot.get().journal.version_vector();
+        let reply = self.peer.call(Request::Journal(known), FETCH_TIMEOUT);
+        let Ok::<Vec<Entry>, _>(entries) = reply.await else {
+            return Outcome::Failed;
+        };
+        let count = entries.len();
+        if count > 0 {
+            let input = JournalInput::FromPeer(entries);
+            let _stopping = self.records.journal_inputs.send(input).await;
+        }
+        if count < MAX_JOURNAL_BATCH {
+            Outcome::Complete
         } else {
-            PEER_POLL_INTERVAL
-        })
-        .await;
+            Outcome::Partial
+        }
     }
 }

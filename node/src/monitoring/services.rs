@@ -9,15 +9,21 @@ use std::time::Duration;
 
 use alarms::AlarmDefinition;
 use ha::measured::{Impact, ServiceFault};
+use ha::verdict::NodeFacts;
 use proto::ops::PeerPath;
+use runtime::actor::{Actor, ActorHealth, Event};
+use runtime::watch;
 use types::Instant;
 
 use crate::health::measured::ServiceReport;
+use crate::process::inputs::Inputs;
+use crate::routing::RoutingSnapshot;
 use crate::status::NodeView;
 use crate::status::peers::answer_peers;
 use crate::status::service_paths::failed_paths;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the faults that have no event are sampled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The alarms that belong to the router. All others belong to the reporting node.
 pub(super) const OF_ROUTER: [&str; 6] = [
     "address-set-fetch-failed",
@@ -37,52 +43,121 @@ const LAST_REPORT: Duration = Duration::from_secs(2);
 /// After this long without an active node, the time to detect dead resolvers would leave too long a gap in the verdict.
 const LONG_OUTAGE: Duration = Duration::from_secs(4);
 
-pub(super) async fn run(view: &NodeView) {
-    let mut expected_listeners = BTreeSet::new();
-    let mut inherited = (Vec::new(), Instant::START);
-    let mut served_at = None;
-    loop {
-        let mut collector = Collector {
-            view,
-            report: ServiceReport::default(),
-        };
-        collector.dhcp_and_dns();
-        collector.inherit(&mut inherited);
-        collector.resolvers_after_outage(&mut served_at);
-        collector.host(&mut expected_listeners);
-        collector.address_sets();
-        collector.uplinks();
-        collector.peers();
-        collector.management();
-        let mut report = collector.report;
+pub(super) struct ServiceMonitor {
+    view: NodeView,
+    inputs: Inputs,
+    routing: watch::Receiver<RoutingSnapshot>,
+    /// The state of the next hops in the last report.
+    next_hops: Arc<forwarding::NextHops>,
+    poll_at: Instant,
+    /// The report being collected.
+    report: ServiceReport,
+    /// The host services that either node has had a listener for. Any other service only opens a port.
+    expected_listeners: BTreeSet<String>,
+    /// The faults taken from the active peer, and until when they are reported.
+    inherited: (Vec<ServiceFault>, Instant),
+    was_standby: bool,
+    /// When a node last served DNS.
+    dns_served_at: Option<Instant>,
+}
+
+impl Actor for ServiceMonitor {
+    /// A role, the DNS forwarder, a local service or a next hop has changed.
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        let next_hops = &self.next_hops;
+        let is_new = |it: &RoutingSnapshot| !Arc::ptr_eq(&it.routing.next_hops, next_hops);
+        // Cancel safe: both branches only wait.
+        tokio::select! {
+            _ = self.inputs.changed() => {}
+            Ok(_) = self.routing.wait_for(is_new) => {}
+        }
+        Some(())
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.poll_at)
+    }
+
+    async fn handle(&mut self, _: Event<()>, now: Instant) {
+        if now >= self.poll_at {
+            self.poll_at = self.view.clock.next_tick(POLL_INTERVAL);
+        }
+        let health = self.view.verdict.get();
+        let peer = health
+            .pair
+            .as_ref()
+            .and_then(|it| it.peer.as_ref()?.report.as_ref());
+        self.dhcp_and_dns();
+        self.inherit(peer, now);
+        self.resolvers_after_outage(peer, now);
+        self.host(peer);
+        self.address_sets(now);
+        self.uplinks();
+        self.peers();
+        self.management();
+        self.report
+            .faults
+            .extend(stall_faults(&self.view.actors.health(now)));
+        let mut report = std::mem::take(&mut self.report);
         report.faults.sort_by_key(|it| std::cmp::Reverse(it.impact));
-        view.services.send(report);
-        view.clock.tick(POLL_INTERVAL).await;
+        self.view.services.send_if_changed(report);
     }
 }
 
-struct Collector<'a> {
-    view: &'a NodeView,
-    report: ServiceReport,
+fn fault(impact: Impact, kind: &str, subject: &str, message: String) -> ServiceFault {
+    // The next step of a check continues a line, whereas that of an alarm is a sentence.
+    let mut next_step = AlarmDefinition::of(kind)
+        .next_step
+        .trim_end_matches('.')
+        .to_owned();
+    if let Some(first) = next_step.get_mut(..1) {
+        first.make_ascii_lowercase();
+    }
+    ServiceFault {
+        kind: kind.to_owned(),
+        subject: subject.to_owned(),
+        message,
+        next_step,
+        impact,
+    }
 }
 
-impl Collector<'_> {
-    fn add(&mut self, impact: Impact, kind: &str, subject: &str, message: String) {
-        // The next step of a check continues a line, whereas that of an alarm is a sentence.
-        let mut next_step = AlarmDefinition::of(kind)
-            .next_step
-            .trim_end_matches('.')
-            .to_owned();
-        if let Some(first) = next_step.get_mut(..1) {
-            first.make_ascii_lowercase();
+/// One fault for each name of a stalled actor. The message has no duration, so that the report does not change.
+fn stall_faults(actors: &[ActorHealth]) -> Vec<ServiceFault> {
+    let stalled = actors.iter().filter(|it| it.stalled_for.is_some());
+    let names: BTreeSet<_> = stalled.map(|it| it.name).collect();
+    let describe = |name| {
+        let message = format!("the task '{name}' is stalled");
+        fault(Impact::Auxiliary, "task-stalled", name, message)
+    };
+    names.into_iter().map(describe).collect()
+}
+
+impl ServiceMonitor {
+    pub(super) fn new(view: NodeView) -> Self {
+        Self {
+            inputs: Inputs::default()
+                .with(view.roles.changes())
+                .with(view.dhcp.dns_changes())
+                .with(view.local_services.clone()),
+            routing: view.routing.clone(),
+            next_hops: Arc::default(),
+            poll_at: Instant::START,
+            report: ServiceReport::default(),
+            expected_listeners: BTreeSet::new(),
+            inherited: (Vec::new(), Instant::START),
+            was_standby: false,
+            dns_served_at: None,
+            view,
         }
-        self.report.faults.push(ServiceFault {
-            kind: kind.to_owned(),
-            subject: subject.to_owned(),
-            message,
-            next_step,
-            impact,
-        });
+    }
+
+    fn add(&mut self, impact: Impact, kind: &str, subject: &str, message: String) {
+        self.report
+            .faults
+            .push(fault(impact, kind, subject, message));
     }
 
     fn dhcp_and_dns(&mut self) {
@@ -97,13 +172,13 @@ impl Collector<'_> {
     }
 
     /// Repeats the active node's faults on the standby, and after a takeover until this node could have found them.
-    fn inherit(&mut self, (faults, until): &mut (Vec<ServiceFault>, Instant)) {
-        let (now, pair) = (self.view.clock.now(), self.view.verdict.get().pair.clone());
-        let peer = pair
-            .as_ref()
-            .and_then(|it| it.peer.as_ref()?.report.as_ref());
+    fn inherit(&mut self, peer: Option<&NodeFacts>, now: Instant) {
+        let (faults, until) = &mut self.inherited;
+        // A takeover causes a report, so the period starts with it.
+        let is_standby = !self.view.roles.is_active();
+        let was_standby = std::mem::replace(&mut self.was_standby, is_standby);
         if let Some(peer) = peer.filter(|it| it.active.is_some()) {
-            if !self.view.roles.is_active() {
+            if is_standby || was_standby {
                 *until = now + INHERITED_FOR;
             }
             if now + INHERITED_FOR < *until + LAST_REPORT {
@@ -117,20 +192,15 @@ impl Collector<'_> {
         }
     }
 
-    /// After an outage, the resolvers count as down until one answers. `served_at` is when a node last served DNS.
-    fn resolvers_after_outage(&mut self, served_at: &mut Option<Instant>) {
-        let (now, answered) = (
-            self.view.clock.now(),
-            self.view.dhcp.has_resolver_answered(),
-        );
-        let pair = self.view.verdict.get().pair.clone();
-        let peer = pair
-            .as_ref()
-            .and_then(|it| it.peer.as_ref()?.report.as_ref());
+    /// After an outage, the resolvers count as down until one answers.
+    fn resolvers_after_outage(&mut self, peer: Option<&NodeFacts>, now: Instant) {
+        let answered = self.view.dhcp.has_resolver_answered();
         if answered.unwrap_or(peer.is_some_and(|it| it.active.is_some())) {
-            *served_at = Some(now);
+            self.dns_served_at = Some(now);
         }
-        let is_long = served_at.is_some_and(|it| now.saturating_since(it) >= LONG_OUTAGE);
+        let is_long = self
+            .dns_served_at
+            .is_some_and(|it| now.saturating_since(it) >= LONG_OUTAGE);
         if answered == Some(false)
             && is_long
             && self.report.faults.iter().all(|it| it.kind != INHERITED)
@@ -140,8 +210,7 @@ impl Collector<'_> {
         }
     }
 
-    /// A host service is `expected` once either node has had a listener. Before that, it only opens a port.
-    fn host(&mut self, expected: &mut BTreeSet<String>) {
+    fn host(&mut self, peer: Option<&NodeFacts>) {
         let status = self.view.local_services.cloned();
         for (device, error) in &status.device_errors {
             self.add(
@@ -154,17 +223,15 @@ impl Collector<'_> {
         for (group, error) in status.hook_errors {
             self.add(Impact::Warning, "hook-failed", &group, error);
         }
-        let pair = self.view.verdict.get().pair.clone();
-        let peer = pair
-            .as_ref()
-            .and_then(|it| it.peer.as_ref()?.report.as_ref()?.traffic.measured.as_ref());
+        let peer = peer.and_then(|it| it.traffic.measured.as_ref());
+        let expected = &mut self.expected_listeners;
         expected.extend(peer.into_iter().flat_map(|it| it.listening.clone()));
         expected.retain(|name| status.listeners.contains_key(name));
         for (name, listener) in status.listeners {
             if listener.is_open {
-                expected.insert(name.clone());
+                self.expected_listeners.insert(name.clone());
                 self.report.listening.insert(name);
-            } else if expected.contains(&name)
+            } else if self.expected_listeners.contains(&name)
                 && (!listener.may_follow_role || self.view.roles.is_active())
             {
                 let impact = if listener.may_follow_role {
@@ -182,14 +249,15 @@ impl Collector<'_> {
         }
     }
 
-    fn address_sets(&mut self) {
-        for fault in self.view.address_sets.faults(self.view.clock.now()) {
+    fn address_sets(&mut self, now: Instant) {
+        for fault in self.view.address_sets.faults(now) {
             self.add(fault.impact, fault.kind, &fault.subject, fault.message);
         }
     }
 
     fn uplinks(&mut self) {
         let next_hops = Arc::clone(&self.view.routing.get().routing.next_hops);
+        self.next_hops = Arc::clone(&next_hops);
         // A standby's findings are adopted from its peer, or follow from its own links.
         let impact = if self.view.roles.is_active() {
             Impact::Shared
@@ -206,13 +274,13 @@ impl Collector<'_> {
                 format!("gateway {gateway} fails its probes on {interface}"),
             );
         }
-        for (subject, message) in failed_paths(self.view) {
+        for (subject, message) in failed_paths(&self.view) {
             self.add(impact, "service-path-down", &subject, message);
         }
     }
 
     fn peers(&mut self) {
-        let paths = answer_peers(self.view).paths;
+        let paths = answer_peers(&self.view).paths;
         let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
         for path in paths.iter().filter(|it| it.status != "standby") {
             by_peer.entry(&path.peer).or_default().push(path);
@@ -259,5 +327,49 @@ impl Collector<'_> {
                 format!("cannot export telemetry to the collector: {why}"),
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::{Clock, Subsystem};
+
+    use super::*;
+
+    /// Takes a minute to start.
+    struct Slow;
+
+    impl Actor for Slow {
+        type Message = ();
+
+        async fn receive(&mut self) -> Option<()> {
+            std::future::pending().await
+        }
+
+        async fn handle(&mut self, _: Event<()>, _: Instant) {
+            tokio::time::sleep(Duration::from_mins(1)).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_actor_is_a_local_fault_with_an_alarm_until_it_resumes() {
+        let (clock, mut subsystem) = (Clock::start(), Subsystem::default());
+        // Each redundancy group has an actor of this name.
+        subsystem.spawn_actor("placement", clock, Slow);
+        subsystem.spawn_actor("placement", clock, Slow);
+        let faults_after = async |seconds| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            stall_faults(&subsystem.actors().health(clock.now()))
+        };
+        assert_eq!(faults_after(29).await, []);
+        let faults = faults_after(2).await;
+        let [fault] = &faults[..] else {
+            panic!("{faults:?}");
+        };
+        assert_eq!(fault.message, "the task 'placement' is stalled");
+        assert_eq!(AlarmDefinition::of(&fault.kind).kind, fault.kind);
+        assert!(fault.impact.is_local() && ha::measured::penalty(&faults) > 0);
+        assert_eq!(faults_after(20).await, faults);
+        assert_eq!(faults_after(10).await, []);
     }
 }

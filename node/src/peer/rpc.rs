@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alarms::{Entry, VersionVector};
+use alarms::VersionVector;
 use archive::ReplicaPosition;
 use ops::Relayed;
 use raft::Cluster;
@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument as _, Span};
 
-use crate::process::site::NodeIdentity;
+use crate::process::site::{NodeIdentity, Peer};
 
 /// Maximum number of journal entries in one reply to the peer, kept small because heartbeats share the link.
 pub(crate) const MAX_JOURNAL_BATCH: usize = 500;
@@ -25,13 +25,13 @@ pub(crate) enum Request {
     Relay(Relayed),
     /// Validates a configuration on the peer. Reply: `Option<String>`, the reason for rejecting it.
     ValidateConfig(String),
-    /// The older form of [`Request::Journal`], for builds that lack [`alarms::Change`].
-    LegacyJournal(VersionVector),
+    /// Keeps the numbers of the later variants. No release needs an answer to it.
+    Reserved,
     /// Fetches the peer's metric samples that the sender lacks. Reply: [`archive::FrameBatch`].
     Metrics(ReplicaPosition),
     /// An encoded WebSocket session replication message. Reply: the encoded response.
     Sessions(bytes::Bytes),
-    /// Fetches the journal entries newer than this version vector. Reply: `Vec<`[`Entry`]`>`.
+    /// Fetches the journal entries newer than this version vector. Reply: `Vec<`[`alarms::Entry`]`>`.
     Journal(VersionVector),
     /// Replicates DHCP lease changes. Reply: `Option<`[`dhcp::Acknowledgement`]`>`.
     Leases(dhcp::Update),
@@ -42,9 +42,8 @@ pub(crate) enum Request {
     /// Deletes the listed sessions that the peer owns. Reply: the number deleted, and the IDs of which it holds a
     /// replica.
     DeleteSessions(Vec<types::SessionId>),
-    /// Waits briefly until the peer's index of fetched address sets differs from this digest. Reply: `Option<(u64,
-    /// Index)>`.
-    AddressSetIndex(Option<u64>),
+    /// Fetches the peer's index of address sets, and announces the digest of the sender's. Reply: `Index`.
+    AddressSetIndex(u64),
     /// Fetches a chunk of the address set with `checksum`, starting at range number `first`. Reply: `Option<Bytes>`.
     AddressSetRanges { checksum: u64, first: usize },
 }
@@ -75,7 +74,7 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<
 }
 
 /// A member is considered unreachable after this long without a Raft message.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// Whether the control group has recently received a message from the member `name`.
 pub(crate) fn is_reachable(cluster: &Cluster, name: &str) -> bool {
@@ -94,6 +93,11 @@ pub(crate) struct PeerClient {
 }
 
 impl PeerClient {
+    pub(crate) fn reachable_peer(&self) -> Option<Peer> {
+        let peer = self.site.peer();
+        peer.filter(|it| is_reachable(&self.cluster, it.name.as_str()))
+    }
+
     /// Sends a request to the peer and decodes the reply. Fails at once if the peer is unreachable.
     pub(crate) async fn call<T: Serialize + DeserializeOwned>(
         &self,
@@ -101,36 +105,19 @@ impl PeerClient {
         timeout: Duration,
     ) -> Result<T, RpcFailure> {
         let span = request.span("client");
-        let peer = self
-            .site
-            .peer()
-            .filter(|peer| is_reachable(&self.cluster, peer.name.as_str()));
-        let (Some(peer), Some(counsel), Some(request)) =
-            (peer, &self.cluster.peer_rpc, encode(request))
-        else {
+        let (Some(peer), Some(rpc), Some(request)) = (
+            self.reachable_peer(),
+            &self.cluster.peer_rpc,
+            encode(request),
+        ) else {
             return Err(RpcFailure::NotSent("the peer is unreachable".to_owned()));
         };
-        let reply = counsel
+        let reply = rpc
             .call(peer.id, request.into(), timeout)
             .instrument(span)
             .await?;
         let Envelope(reply) =
             Envelope::decode(&reply).map_err(|error| RpcFailure::Broken(error.to_string()))?;
         Ok(reply)
-    }
-
-    /// Fetches the peer's journal entries newer than `known`. Falls back to the legacy request if an older peer ignores
-    /// the current one.
-    pub(crate) async fn fetch_journal(
-        &self,
-        known: VersionVector,
-        timeout: Duration,
-    ) -> Result<Vec<Entry>, RpcFailure> {
-        match self.call(Request::Journal(known.clone()), timeout).await {
-            Err(failure) if failure.is_ignored() => {
-                self.call(Request::LegacyJournal(known), timeout).await
-            }
-            reply => reply,
-        }
     }
 }

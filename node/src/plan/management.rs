@@ -7,7 +7,7 @@ use config::valid::{Api, Authority, Graph, OtlpProtocol, Router};
 use ops::web::Settings;
 use proto::ops::{Report, ReportGraph};
 use recovery::{BufferLimits, HubConfig, Limits, Replication};
-use telemetry::{Endpoint, Options, Protocol, Signal};
+use telemetry::{Endpoint, Options, Signal};
 
 /// The HTTPS API settings of `node`, including the endpoint of its `peer`; `None` if `node` has no api-address.
 pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<Settings> {
@@ -76,10 +76,7 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
             Signal::Metrics => collector.metrics,
         },
         endpoint: Some(Endpoint::Base(collector.endpoint.clone())),
-        protocol: collector.protocol.map(|it| match it {
-            OtlpProtocol::Http => Protocol::HttpBinary,
-            OtlpProtocol::Grpc => Protocol::Grpc,
-        }),
+        is_grpc: collector.protocol.map(|it| it == OtlpProtocol::Grpc),
         gzip: collector
             .compression
             .map(|it| it == valid::OtlpCompression::Gzip),

@@ -29,13 +29,13 @@ impl MaintenanceClock {
             clock.unix_millis(),
             clock.now(),
         );
-        let mut tie_breaker = self.0.lock();
-        if let Some(tie_breaker) = tie_breaker.as_ref().filter(|it| it.records == *records) {
-            return tie_breaker
+        let mut anchor = self.0.lock();
+        if let Some(anchor) = anchor.as_ref().filter(|it| it.records == *records) {
+            return anchor
                 .unix_ms
-                .saturating_add(millis(at.saturating_since(tie_breaker.at)));
+                .saturating_add(millis(at.saturating_since(anchor.at)));
         }
-        *tie_breaker = records.active_at(unix_ms).next().map(|_| Anchor {
+        *anchor = records.active_at(unix_ms).next().map(|_| Anchor {
             records: records.clone(),
             unix_ms,
             at,

@@ -6,11 +6,14 @@ mod load;
 mod peak;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
 use config::valid::Monitoring;
 use forwarding::{ProcessorStatus, WorkerTotals};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
 use types::Instant;
 
 use host::HostUsage;
@@ -19,6 +22,7 @@ use peak::Peak;
 
 pub(crate) use host::numbers;
 
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time window over which statistics are averaged.
 const AVERAGING_WINDOW: Duration = Duration::from_secs(5);
 /// `USER_HZ`, the unit of CPU time in `/proc`. It is the same on all supported platforms.
@@ -107,65 +111,84 @@ struct Sample {
     opened: u64,
 }
 
-/// Samples all threads and keeps the samples of the last seconds.
+/// Publishes the thread statistics once a second, and when an overload alarm changes.
+pub(crate) struct ThreadMonitor<F> {
+    clock: Clock,
+    data_plane: forwarding::Handle,
+    /// Returns the alarm thresholds of the running configuration.
+    limits: F,
+    stats: watch::Sender<ThreadStats>,
+    sampler: ThreadSampler,
+    sample_at: Instant,
+}
+
+impl<F> ThreadMonitor<F> {
+    pub(crate) fn new(
+        clock: Clock,
+        data_plane: forwarding::Handle,
+        limits: F,
+        stats: watch::Sender<ThreadStats>,
+    ) -> Self {
+        Self {
+            clock,
+            data_plane,
+            limits,
+            stats,
+            sampler: ThreadSampler::default(),
+            sample_at: Instant::START,
+        }
+    }
+}
+
+impl<F: Fn() -> Option<Monitoring> + Send + 'static> Actor for ThreadMonitor<F> {
+    type Message = Infallible;
+
+    async fn receive(&mut self) -> Option<Infallible> {
+        std::future::pending().await
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let window_end = self.stats.get().load.deadline();
+        let window_end = window_end.filter(|at| *at > self.clock.now());
+        window_end.into_iter().chain([self.sample_at]).min()
+    }
+
+    async fn handle(&mut self, _: Event<Infallible>, now: Instant) {
+        let mut stats = self.stats.cloned();
+        let mut load = stats.load;
+        if now >= self.sample_at {
+            self.sample_at = self.clock.next_tick(SAMPLE_INTERVAL);
+            let host = stats.host.sample();
+            stats = self.sampler.add_sample(Sample {
+                at: now,
+                ticks: read_thread_ticks(Path::new("/proc/self/task")),
+                processors: self.data_plane.status().processors(),
+                opened: self.data_plane.status().counts().opened,
+            });
+            stats.host = host;
+        }
+        if let Some(limits) = (self.limits)() {
+            load.update(&stats, &limits, now);
+        }
+        self.stats.send(ThreadStats { load, ..stats });
+    }
+}
+
+/// The samples of the last seconds.
 #[derive(Debug, Default)]
-pub(crate) struct ThreadSampler {
+struct ThreadSampler {
     samples: VecDeque<Sample>,
     peaks: BTreeMap<String, Peak>,
     /// Cumulative CPU ticks by thread name. The total does not decrease when a thread exits.
     used: BTreeMap<String, Cpu>,
-    load: Load,
-    host: HostUsage,
 }
 
 impl ThreadSampler {
-    /// Takes a sample and returns the averages over the window; they are empty on the first call. `opened` is the total
-    /// number of sessions opened.
-    pub(crate) fn sample(
-        &mut self,
-        now: Instant,
-        processors: Vec<ProcessorStatus>,
-        opened: u64,
-        limits: Option<&Monitoring>,
-    ) -> ThreadStats {
-        let look = Sample {
-            at: now,
-            ticks: read_thread_ticks(Path::new("/proc/self/task")),
-            processors,
-            opened,
-        };
-        let stats = self.add_sample(look);
-        if let Some(limits) = limits {
-            self.load.update(&stats, limits, now);
-        }
-        self.host = self.host.sample();
-        ThreadStats {
-            load: self.load,
-            host: self.host,
-            ..stats
-        }
-    }
-
-    /// Re-evaluates the overload alarms with the last sample if one of their windows has expired since then. Returns
-    /// whether one had.
-    pub(crate) fn end_windows(
-        &mut self,
-        stats: &mut ThreadStats,
-        limits: &Monitoring,
-        now: Instant,
-    ) -> bool {
-        let is_due = self.load.is_due(now);
-        if is_due {
-            self.load.update(stats, limits, now);
-            stats.load = self.load;
-        }
-        is_due
-    }
-
-    fn add_sample(&mut self, look: Sample) -> ThreadStats {
-        let now = look.at;
+    /// Returns the averages over the window; they are empty on the first call.
+    fn add_sample(&mut self, sample: Sample) -> ThreadStats {
+        let now = sample.at;
         let last = self.samples.back().cloned();
-        for (name, now) in &look.ticks {
+        for (name, now) in &sample.ticks {
             let before = last.as_ref().and_then(|it| it.ticks.get(name).copied());
             let more = now.combine(before.unwrap_or_default(), |now, before| {
                 (now - before).max(0.0)
@@ -181,15 +204,15 @@ impl ThreadSampler {
         {
             self.samples.pop_front();
         }
-        let stats = self.samples.front().map(|first| compare(first, &look));
-        self.samples.push_back(look);
+        let stats = self.samples.front().map(|first| compare(first, &sample));
+        self.samples.push_back(sample);
         let (Some(mut stats), Some(last)) = (stats, last) else {
             return ThreadStats::default();
         };
         let second = self
             .samples
             .back()
-            .map(|look| compare(&last, look))
+            .map(|sample| compare(&last, sample))
             .unwrap_or_default();
         for (name, thread) in &mut stats.threads {
             let lately = second

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use runtime::Clock;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use types::{Instant, Name};
 
 use crate::probe::ProbeDestination;
@@ -31,17 +31,14 @@ pub(super) enum ProbeTarget {
 pub(super) struct Probes {
     replied_at: BTreeMap<ProbeTarget, Instant>,
     last_round_at: Option<Instant>,
-    pending: Vec<JoinHandle<Option<ProbeTarget>>>,
+    pending: JoinSet<Option<ProbeTarget>>,
 }
 
 impl Probes {
     /// Collects the results of finished probes, and expires old replies.
-    pub(super) async fn collect(&mut self, now: Instant) {
-        let pending = std::mem::take(&mut self.pending);
-        let (ended, open): (Vec<_>, _) = pending.into_iter().partition(JoinHandle::is_finished);
-        self.pending = open;
-        for request in ended {
-            if let Ok(Some(target)) = request.await {
+    pub(super) fn collect(&mut self, now: Instant) {
+        while let Some(result) = self.pending.try_join_next() {
+            if let Ok(Some(target)) = result {
                 self.replied_at.insert(target, now);
             }
         }
@@ -64,10 +61,10 @@ impl Probes {
         now: Instant,
     ) {
         self.last_round_at = Some(now);
-        let ask = |(target, neighbour): (ProbeTarget, ProbeDestination)| {
-            tokio::task::spawn_blocking(move || neighbour.probe(clock).then_some(target))
-        };
-        self.pending.extend(round.into_iter().map(ask));
+        for (target, destination) in round {
+            self.pending
+                .spawn_blocking(move || destination.probe(clock).then_some(target));
+        }
     }
 
     /// Whether the tie-breaker at `address` has replied recently.

@@ -1,11 +1,11 @@
 //! Aggregates session counts, rates and bandwidth by service, tenant, service-route and interface.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
 use forwarding::stats::sessions::Transport;
+use runtime::actor::{Actor, Event};
 use runtime::{Clock, watch};
 use session::SessionBreakdown;
 use types::stat::Family;
@@ -226,7 +226,7 @@ impl TrafficSummary {
         parties.filter_map(move |((of, name), it)| (*of == family).then_some((name, it)))
     }
 
-    /// Computes the next summary from `looks`, which are ordered oldest first and each carry the time since the
+    /// Computes the next summary from `samples`, which are ordered oldest first and each carry the time since the
     /// previous one.
     fn next(
         &self,
@@ -267,28 +267,41 @@ impl TrafficSummary {
     }
 }
 
-/// Polls the session processors and publishes the traffic summary. Never returns.
-pub(crate) async fn follow(
-    site: &NodeIdentity,
-    clock: Clock,
-    data_plane: &forwarding::Handle,
-    running: &watch::Receiver<RunningConfig>,
-    shares: &watch::Sender<TrafficSummary>,
-) {
-    let (mut samples, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(look) = data_plane.sessions().take_breakdown().await else {
-            return std::future::pending().await;
-        };
-        let now = clock.now();
-        samples.push_back((now - std::mem::replace(&mut last_at, now), look));
-        samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
-        let valid = Arc::clone(&running.get().valid);
-        let names = plan::locate(&valid, &site.router, &site.node)
-            .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
-        let next = shares.get().next(&samples, &names.unwrap_or_default());
-        shares.send(next);
+/// Polls the session processors and publishes the traffic summary.
+pub(crate) struct TrafficMeter {
+    pub(crate) site: NodeIdentity,
+    pub(crate) clock: Clock,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    pub(crate) summary: watch::Sender<TrafficSummary>,
+    pub(crate) samples: VecDeque<(Duration, Vec<SessionBreakdown>)>,
+    pub(crate) sampled_at: Instant,
+}
+
+impl Actor for TrafficMeter {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        std::future::pending().await
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.clock.next_tick(POLL_INTERVAL))
+    }
+
+    async fn handle(&mut self, event: Event<()>, _: Instant) {
+        if event == Event::Deadline
+            && let Ok(sample) = self.data_plane.sessions().take_breakdown().await
+        {
+            let (now, samples) = (self.clock.now(), &mut self.samples);
+            samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
+            samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
+            let valid = &self.running.get().valid;
+            let names = plan::locate(valid, &self.site.router, &self.site.node)
+                .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
+            let next = self.summary.get().next(samples, &names.unwrap_or_default());
+            self.summary.send(next);
+        }
     }
 }
 

@@ -1,21 +1,24 @@
 //! The thread that owns the journal and metric files and does their blocking I/O.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::Journal;
 use archive::{JournalFile, Store};
-use runtime::Mailbox;
+use runtime::actor::{Actor, Event};
+use runtime::{Clock, Mailbox};
 use tokio::sync::oneshot;
+use types::Instant;
 use types::retention::{Retention, Tier};
 
 use super::Records;
 
-/// The pause after a successful and after a failed journal write, so that many operator requests cannot starve the Raft
-/// log of disk I/O.
-const JOURNAL_WRITE_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
+/// The pause after a journal write, so that many operator requests cannot starve the Raft log of disk I/O.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A closure that runs on the archive thread with access to its files.
 pub(crate) type Job = Box<dyn FnOnce(&mut Archive) + Send>;
@@ -67,8 +70,7 @@ impl Archive {
 }
 
 /// Opens the files in `directory`, sends the loaded journal to `found`, and runs jobs until all senders are dropped.
-#[expect(clippy::needless_pass_by_value, reason = "the thread owns it")]
-pub(crate) fn run(directory: PathBuf, found: oneshot::Sender<Journal>, mut jobs: Mailbox<Job>) {
+pub(crate) fn run(directory: &Path, found: oneshot::Sender<Journal>, mut jobs: Mailbox<Job>) {
     let (file, journal) = JournalFile::open(directory.join("journal.jsonl"));
     let _gone = found.send(journal);
     let mut archive = Archive {
@@ -89,31 +91,75 @@ pub(crate) fn run(directory: PathBuf, found: oneshot::Sender<Journal>, mut jobs:
 }
 
 /// Writes the journal to its file whenever the published snapshot changes.
-pub(crate) async fn persist_journal(records: &Records) {
-    let mut snapshot = records.snapshot.clone();
-    let mut written = Arc::default();
-    let mut fails = false;
-    loop {
-        let news = snapshot.wait_for(|snapshot| {
-            !Arc::ptr_eq(&snapshot.journal, &written) && snapshot.journal.entries().next().is_some()
-        });
-        let Ok(journal) = news.await.map(|snapshot| Arc::clone(&snapshot.journal)) else {
+pub(crate) struct JournalWriter {
+    records: Records,
+    clock: Clock,
+    written: Arc<Journal>,
+    pause_end: Instant,
+    is_failing: bool,
+}
+
+impl JournalWriter {
+    pub(crate) fn new(records: Records, clock: Clock) -> Self {
+        Self {
+            records,
+            clock,
+            written: Arc::default(),
+            pause_end: Instant::START,
+            is_failing: false,
+        }
+    }
+
+    /// An empty journal has not been loaded yet, and must not overwrite the file.
+    fn unwritten(&self) -> Option<Arc<Journal>> {
+        let journal = Arc::clone(&self.records.snapshot.get().journal);
+        let is_loaded = journal.entries().next().is_some();
+        (is_loaded && !Arc::ptr_eq(&journal, &self.written)).then_some(journal)
+    }
+
+    async fn write(&mut self) {
+        let Some(journal) = self.unwritten() else {
             return;
         };
         let next = Arc::clone(&journal);
-        match records
-            .archive(move |archive| archive.journal.persist(&next))
-            .await
-        {
-            Ok(Ok(())) => (written, fails) = (journal, false),
-            Ok(Err(error)) if !fails => {
+        let persist = move |it: &mut Archive| it.journal.persist(&next);
+        let result = self.records.archive(persist).await;
+        match result.unwrap_or_else(|error| Err(io::Error::other(error.to_string()))) {
+            Ok(()) => (self.written, self.is_failing) = (journal, false),
+            Err(_) if self.is_failing => {}
+            Err(error) => {
                 tracing::warn!(%error, "cannot write the event journal; the peer keeps a copy");
-                fails = true;
+                self.is_failing = true;
             }
-            Ok(Err(_)) => {}
-            Err(_) => return,
         }
-        let [short, long] = JOURNAL_WRITE_PAUSES;
-        tokio::time::sleep(if fails { long } else { short }).await;
+        let pause = if self.is_failing {
+            RETRY_DELAY
+        } else {
+            WRITE_PAUSE
+        };
+        self.pause_end = self.clock.now() + pause;
+    }
+}
+
+impl Actor for JournalWriter {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        self.records.snapshot.changed().await.ok()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.unwritten().map(|_| self.pause_end)
+    }
+
+    async fn handle(&mut self, event: Event<()>, _: Instant) {
+        if event == Event::Deadline {
+            self.write().await;
+        }
+    }
+
+    /// The last entry may be the request that stopped the node.
+    async fn stop(mut self) {
+        self.write().await;
     }
 }

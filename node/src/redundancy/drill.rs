@@ -15,7 +15,8 @@ use ha::drill::{Loss, LossGauge, PacketCounts, RATE_WINDOW};
 use ha::placement::{DRILL_DURATION, DRILL_RETURN_TIMEOUT};
 use raft::Cluster;
 use raft_state::{ControlCommand, DrillOutcome, DrillReport};
-use runtime::{Clock, Mailbox, Shutdown};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, Mailbox, Shutdown};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use types::{Giid, Instant, NodeId};
 use vrrp::{GroupState, GroupStatus, StateName, Transition};
@@ -107,26 +108,35 @@ pub(crate) struct DrillRunner {
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
+    pub(crate) jobs: Mailbox<DrillJob>,
+    pub(crate) shutdown: Shutdown,
 }
 
-impl DrillRunner {
-    /// Runs queued drills until the subsystem stops.
-    pub(crate) async fn run(self, mut jobs: Mailbox<DrillJob>, mut shutdown: Shutdown) {
-        let work = async {
-            while let Some((request, reply)) = jobs.next().await {
-                let ended = self.run_and_record(request).await;
-                let _receiver_dropped = reply.send(ended);
-            }
-            std::future::pending::<()>().await;
+impl Actor for DrillRunner {
+    type Message = DrillJob;
+
+    /// A whole drill is one event.
+    const STALL_TIMEOUT: Duration = Duration::from_mins(2);
+
+    async fn receive(&mut self) -> Option<DrillJob> {
+        self.jobs.next().await
+    }
+
+    async fn handle(&mut self, event: Event<DrillJob>, _: Instant) {
+        let Event::Message((request, reply)) = event else {
+            return;
         };
+        let mut shutdown = self.shutdown.clone();
         // Cancel safe: the heartbeat threads return the role on their own, and it stays with the peer if this node
         // stops.
         tokio::select! {
-            () = work => {}
+            result = self.run_and_record(request) => drop(reply.send(result)),
             () = shutdown.requested() => {}
         }
     }
+}
 
+impl DrillRunner {
     async fn run_and_record(&self, request: DrillRequest) -> Result<DrillMeasurements, DrillError> {
         let (role, kind) = (&request.role, request.scenario.label(&self.data_plane));
         tracing::info!(by = request.by, kind, group = %role.name, "drill started");

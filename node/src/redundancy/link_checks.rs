@@ -2,21 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, NetworkInterface};
-use runtime::{Clock, Shutdown, watch};
+use ha::measured::Measurements;
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
 use types::{Giid, Instant};
 use vrrp::{Connectivity, LinkCheckPlan, NetworkPlan};
 
 use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
 use crate::plan;
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the neighbour table is read while the peer's hellos arrive on every network. Otherwise `PROBING_REFRESH`
 /// applies.
 const IDLE_REFRESH: Duration = Duration::from_secs(5);
@@ -39,60 +40,80 @@ pub(crate) struct LinkCheckInputs {
     pub(crate) running: watch::Receiver<RunningConfig>,
     /// `unchecked-devices` of `node.toml`.
     pub(crate) unchecked: Vec<String>,
+    pub(crate) inputs: Inputs,
+    pub(crate) known: KnownHosts,
+}
+
+#[derive(Default)]
+pub(crate) struct KnownHosts {
+    devices: NetworksByDevice,
+    refreshed_at: Instant,
+    /// The peer's results from its last status report, and when that arrived.
+    measured: Option<Measurements>,
+    received_at: Option<Instant>,
+    update_at: Option<Instant>,
+}
+
+impl Actor for LinkCheckInputs {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.known.update_at
+    }
+
+    async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
+        let statuses = self.roles.statuses();
+        let mut states = statuses
+            .iter()
+            .flat_map(|it| it.link_checks.networks.values());
+        let period = if states.all(|it| *it == Connectivity::Peer) {
+            IDLE_REFRESH
+        } else {
+            PROBING_REFRESH
+        };
+        if self.known.devices.is_empty()
+            || now >= self.known.refreshed_at + period
+            || self.running.has_changed() == Ok(true)
+        {
+            (self.known.devices, self.known.refreshed_at) = (self.devices(), now);
+        }
+        let known = &mut self.known;
+        if let Some(peer) = self.site.peer()
+            && let Some((report, at)) =
+                status_message::latest_if_new(&self.state, peer.id, known.received_at)
+        {
+            (known.measured, known.received_at) = (report.facts.traffic.measured, Some(at));
+        }
+        let expires_at = known
+            .received_at
+            .map(|at| at + REPORT_LIFETIME)
+            .filter(|at| now < *at);
+        let refresh_at = (!known.devices.is_empty()).then(|| known.refreshed_at + period);
+        known.update_at = expires_at.into_iter().chain(refresh_at).min();
+        for (role, status) in self.roles.iter().zip(&statuses) {
+            let mut devices = known.devices.clone();
+            devices.retain(|name, _| status.members.iter().any(|it| it.device == *name));
+            // Heartbeats show that the peer runs even if its status messages are late.
+            let peer = known.measured.as_ref().filter(|_| status.peer.is_some());
+            let fresh = |hosts: &[_]| expires_at.map_or_else(Vec::new, |_| hosts.to_vec());
+            role.redundancy.check_links(LinkCheckPlan {
+                devices,
+                peer_reaches: peer.map(|it| fresh(&it.reached)),
+                peer_unanswered: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
+            });
+        }
+    }
 }
 
 impl LinkCheckInputs {
-    pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
-        let (mut devices, mut refreshed_at) = (self.devices(), self.clock.now());
-        let (mut measured, mut received_at) = (None, None);
-        loop {
-            let (now, statuses) = (self.clock.now(), self.roles.statuses());
-            let mut states = statuses
-                .iter()
-                .flat_map(|it| it.link_checks.networks.values());
-            let is_idle = !devices.is_empty() && states.all(|it| *it == Connectivity::Peer);
-            let period = if is_idle {
-                IDLE_REFRESH
-            } else {
-                PROBING_REFRESH
-            };
-            if now - refreshed_at >= period || self.running.has_changed().unwrap_or(false) {
-                (devices, refreshed_at) = (self.devices(), now);
-            }
-            if let Some((report, at)) = self
-                .site
-                .peer()
-                .and_then(|it| status_message::latest_if_new(&self.state, it.id, received_at))
-            {
-                measured = report.facts.traffic.measured;
-                received_at = Some(at);
-            }
-            let is_fresh =
-                received_at.is_some_and(|at: Instant| now.saturating_since(at) < REPORT_LIFETIME);
-            for (role, status) in self.roles.iter().zip(&statuses) {
-                let mut devices = devices.clone();
-                devices.retain(|name, _| status.members.iter().any(|it| it.device == *name));
-                // Heartbeats show that the peer runs even if its status messages are late.
-                let peer = measured.as_ref().filter(|_| status.peer.is_some());
-                let fresh = |hosts: &[_]| if is_fresh { hosts.to_vec() } else { Vec::new() };
-                role.redundancy.check_links(LinkCheckPlan {
-                    devices,
-                    peer_reaches: peer.map(|it| fresh(&it.reached)),
-                    peer_unanswered: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
-                });
-            }
-            // Cancel safe: both branches only wait.
-            tokio::select! {
-                () = self.clock.tick(POLL_INTERVAL) => {}
-                () = shutdown.requested() => return,
-            }
-        }
-    }
-
     /// The shared devices to check; none on a single-node router.
     fn devices(&mut self) -> NetworksByDevice {
-        let valid = Arc::clone(&self.running.get_and_update().valid);
-        let located = plan::locate(&valid, &self.site.router, &self.site.node).ok();
+        let running = self.running.get_and_update();
+        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
             return NetworksByDevice::new();
         };

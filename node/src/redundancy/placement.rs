@@ -1,28 +1,33 @@
 //! Decides with `ha::placement` which node should be active, and starts the switchover.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use std::time::Duration;
 
 use ha::measured::Impact;
 use ha::placement::{
-    EffectivePriority, FailbackPolicy, GroupAffinity, NextAction, PeerReadiness, Placement,
-    PlacementFacts, PlacementRequest,
+    DRILL_DURATION, DRILL_RETURN_TIMEOUT, EffectivePriority, FailbackPolicy, GroupAffinity,
+    NextAction, PeerReadiness, Placement, PlacementFacts, PlacementRequest,
 };
 use ha::verdict::NodeFacts;
 use raft::Control;
-use runtime::{Clock, Shutdown, watch};
-use types::{Instant, SwitchoverReason};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
+use types::{Instant, Revision, SwitchoverReason};
 use vrrp::{GroupStatus, NeighborReachability, StateName};
 
 use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
 use crate::plan;
 use crate::plan::{link_of, other_node};
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 use crate::roles::switchover::{Role, makes_switchover_unsafe, successor};
 
-/// How often placement is evaluated. It is short because an isolated active node drops traffic.
+/// The interval of evaluations while no decision is pending. The revert window and maintenance end without an event.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while a decision is pending. It is short because an isolated active node drops traffic.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After the peer releases the role for lost reachability, its status report may take this long to show the loss.
 const PEER_REPORT_DELAY: Duration = Duration::from_secs(5);
@@ -50,81 +55,115 @@ pub(crate) struct PlacementTask {
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) verdict: watch::Receiver<HealthSnapshot>,
     pub(crate) view: watch::Sender<PlacementStatus>,
+    pub(crate) inputs: Inputs,
+    pub(crate) state: PlacementState,
+}
+
+#[derive(Default)]
+pub(crate) struct PlacementState {
+    machine: Placement,
+    /// The last known result of [`PlacementTask::is_peer_not_receiving`].
+    is_peer_isolated: bool,
+    revision: Option<Revision>,
+    /// When both nodes have had time to apply `revision`.
+    settles_at: Instant,
+    evaluate_at: Instant,
+}
+
+impl Actor for PlacementTask {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.state.evaluate_at)
+    }
+
+    async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
+        let affinity = self.affinity(now);
+        // During maintenance, or when split from the other groups, the role should move regardless of priorities.
+        let should_yield = self.is_in_maintenance() || affinity == GroupAffinity::Split;
+        self.role.redundancy.set_maintenance(should_yield);
+        let mut facts = self.facts(&self.role.redundancy.status(), affinity);
+        // A takeover may have happened since `now` was read.
+        let (now, revision) = (self.clock.now(), self.control.state().revision());
+        if self
+            .state
+            .revision
+            .replace(revision)
+            .is_some_and(|it| it != revision)
+        {
+            self.state.settles_at = now + vrrp::SETTLE_TIME;
+        }
+        // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
+        if let Some(theirs) = &mut facts.peer
+            && now < self.state.settles_at
+        {
+            theirs.links_down = theirs.links_down.max(facts.local.links_down);
+        }
+        let (policy, hold_time) = self.policy();
+        let next_action = self
+            .state
+            .machine
+            .evaluate((policy, hold_time), &facts, now);
+        if discriminant(&next_action) != discriminant(&self.view.get().next_action) {
+            self.log_next_action(next_action);
+        }
+        self.view.send_if_changed(PlacementStatus {
+            policy,
+            next_action,
+        });
+        if let Some(reason) = next_action.switchover_reason(facts.is_node_in_maintenance) {
+            let outcome = self.role.hand_over(reason, SWITCHOVER_TIMEOUT).await;
+            tracing::info!(?reason, ?outcome, "role released to the peer");
+        }
+        self.state.evaluate_at = self.next_evaluation(next_action, now);
+    }
 }
 
 impl PlacementTask {
-    /// Evaluates placement periodically until the subsystem stops.
-    pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut placement = Placement::default();
-        let mut is_deaf_there = false;
-        let (mut revision, mut settles_at) = (self.control.state().revision(), Instant::START);
-        loop {
-            is_deaf_there = self.is_peer_not_receiving().unwrap_or(is_deaf_there);
-            let worked_at = self.data_plane.fabric().worked_at();
-            let affinity =
-                match self
-                    .roles
-                    .is_split_from_first_group(&self.role, worked_at, self.clock.now())
-                {
-                    false => GroupAffinity::Connected,
-                    true if is_deaf_there => GroupAffinity::SplitPeerIsolated,
-                    true => GroupAffinity::Split,
-                };
-            // During maintenance, or when split from the other groups, the role should move regardless of priorities.
-            self.role
-                .redundancy
-                .set_maintenance(self.is_in_maintenance() || affinity == GroupAffinity::Split);
-            let (policy, hold_time) = self.policy();
-            let mut facts = self.facts(&self.role.redundancy.status(), affinity);
-            if std::mem::replace(&mut revision, self.control.state().revision()) != revision {
-                settles_at = self.clock.now() + vrrp::SETTLE_TIME;
-            }
-            // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
-            if let Some(theirs) = &mut facts.peer
-                && self.clock.now() < settles_at
-            {
-                theirs.links_down = theirs.links_down.max(facts.local.links_down);
-            }
-            let next_action = placement.evaluate((policy, hold_time), &facts, self.clock.now());
-            let before = self.view.replace(PlacementStatus {
-                policy,
-                next_action,
-            });
-            if std::mem::discriminant(&next_action) != std::mem::discriminant(&before.next_action) {
-                self.log_next_action(next_action);
-            }
-            let switchover_reason = match next_action {
-                NextAction::SwitchOver if facts.is_node_in_maintenance => {
-                    Some(SwitchoverReason::Maintenance)
-                }
-                NextAction::SwitchOver | NextAction::Offer => Some(SwitchoverReason::OutOfReach),
-                NextAction::Revert => Some(SwitchoverReason::Revert),
-                NextAction::JoinFirstGroup => Some(SwitchoverReason::Apart),
-                NextAction::NoAction
-                | NextAction::Stranded
-                | NextAction::StayByPolicy
-                | NextAction::StayByRequest
-                | NextAction::StayIsolated
-                | NextAction::AwaitConfirmation
-                | NextAction::AwaitReadiness
-                | NextAction::AwaitHoldTime(_)
-                | NextAction::AwaitOperator
-                | NextAction::AwaitWindow
-                | NextAction::RateLimited(_) => None,
-            };
-            if let Some(switchover_reason) = switchover_reason {
-                let outcome = self
-                    .role
-                    .hand_over(switchover_reason, SWITCHOVER_TIMEOUT)
-                    .await;
-                tracing::info!(reason = ?switchover_reason, ?outcome, "role released to the peer");
-            }
-            // Cancel safe: both branches only wait.
-            tokio::select! {
-                () = self.clock.tick(POLL_INTERVAL) => {}
-                () = shutdown.requested() => return,
-            }
+    fn affinity(&mut self, now: Instant) -> GroupAffinity {
+        if let Some(is_isolated) = self.is_peer_not_receiving() {
+            self.state.is_peer_isolated = is_isolated;
         }
+        let worked_at = self.data_plane.fabric().worked_at();
+        match self
+            .roles
+            .is_split_from_first_group(&self.role, worked_at, now)
+        {
+            false => GroupAffinity::Connected,
+            true if self.state.is_peer_isolated => GroupAffinity::SplitPeerIsolated,
+            true => GroupAffinity::Split,
+        }
+    }
+
+    /// When the decision can next change without a change of an input.
+    fn next_evaluation(&self, next_action: NextAction, now: Instant) -> Instant {
+        let worked_at = self.data_plane.fabric().worked_at();
+        // A drill has the longest of the timers that start at a takeover.
+        let last = self.role.redundancy.status().last_transition;
+        let is_recent =
+            last.is_some_and(|it| now < it.decided_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT);
+        let is_polling = next_action.is_pending()
+            || is_recent && self.role.is_active()
+            || self.roles.is_fabric_down(worked_at, now);
+        let interval = if is_polling {
+            POLL_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        };
+        let hold_end = next_action.remaining_time().map(|left| now + left);
+        [
+            hold_end,
+            Some(self.state.settles_at),
+            self.roles.fabric_deadline(worked_at),
+        ]
+        .into_iter()
+        .flatten()
+        .filter(|at| *at > now)
+        .fold(self.clock.next_tick(interval), Instant::min)
     }
 
     fn log_next_action(&self, next_action: NextAction) {
@@ -171,7 +210,7 @@ impl PlacementTask {
             peer_facts
                 .missing_adverts_on
                 .iter()
-                .any(|deaf| deaf.as_str() == device.interface_name)
+                .any(|missing| missing.as_str() == device.interface_name)
         }))
     }
 
@@ -194,7 +233,7 @@ impl PlacementTask {
     }
 
     fn facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
-        let verdict = self.verdict.cloned();
+        let verdict = self.verdict.get();
         // Use only the peer's current report: after an outage it may have restarted with empty tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
         let peer_facts = peer.and_then(|peer| peer.report.as_ref());
@@ -309,14 +348,14 @@ impl PlacementTask {
         let devices = devices.chain(without.map(|member| &member.device));
         let cut_off = devices.filter_map(|device| link_of(here, device));
         let cut_off: BTreeSet<_> = cut_off.collect();
-        let mut deaf = peer_facts.missing_adverts_on.iter();
+        let mut missing = peer_facts.missing_adverts_on.iter();
         let is_of_group = |link| {
             status
                 .members
                 .iter()
                 .any(|member| member.interfaces.contains(&link))
         };
-        let is_excused = deaf.all(|device| {
+        let is_excused = missing.all(|device| {
             let link = link_of(there, device.as_str());
             link.is_some_and(|link| cut_off.contains(&link) || !is_of_group(link))
         });

@@ -1,13 +1,14 @@
-//! Polls the local conditions that redundancy groups track: interfaces, routing, session replication and
+//! Follows the local conditions that redundancy groups track: interfaces, routing, session replication and
 //! processes. Failed services add to the same penalty, without configuration.
 //!
 //! A condition is debounced like a tracked neighbour: it fails after three polls and recovers after ten or
-//! more.
+//! more. Polling pauses while a condition holds, except for processes, whose state has no notification.
 
 use std::time::Duration;
 
 use config::valid::{Condition, Node, Placement, Router, Vrrp};
-use runtime::{Clock, Shutdown, watch};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
 use types::Instant;
 use vrrp::{NeighborPenaltyInput, PriorityPenalty, Tracker};
 
@@ -16,6 +17,7 @@ use crate::health::HealthSnapshot;
 use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
 use crate::plan;
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 use crate::roles::switchover::Role;
@@ -31,7 +33,7 @@ const DAEMON_RESTART_GRACE: Duration = Duration::from_millis(1_400);
 /// The kernel truncates process names to this many bytes.
 const MAX_PROCESS_NAME_BYTES: usize = 15;
 
-/// Polls the tracked conditions of all groups.
+/// Sets the priority penalty of all groups from their tracked conditions.
 pub(crate) struct ConditionTracker {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
@@ -42,45 +44,57 @@ pub(crate) struct ConditionTracker {
     pub(crate) routing: watch::Receiver<routing::RoutingSnapshot>,
     pub(crate) services: watch::Receiver<ServiceReport>,
     pub(crate) statuses: watch::Sender<Vec<ConditionStatus>>,
+    pub(crate) inputs: Inputs,
+    /// The tracked conditions of each redundancy group, in group order.
+    pub(crate) groups: Vec<Trackers>,
+    /// Since when a service has been failing.
+    pub(crate) failing_since: Option<Instant>,
+    /// When the grace period of that service ends.
+    pub(crate) recheck_at: Option<Instant>,
 }
 
 /// The tracked conditions of one redundancy group, each with its debouncing state.
 type Trackers = Vec<(Condition, Tracker)>;
 
-impl ConditionTracker {
-    /// Polls the tracked conditions until the subsystem stops.
-    pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut groups: Vec<_> = self.roles.iter().map(|it| (it, Trackers::new())).collect();
-        let mut failing_since = None;
-        loop {
-            let services = self.service_penalty(&mut failing_since);
-            let (running, mut found) = (self.running.cloned(), Vec::new());
-            if let Ok(here) = plan::locate(&running.valid, &self.site.router, &self.site.node) {
-                for (role, trackers) in &mut groups {
-                    found.extend(self.poll_group(role, here, trackers, services));
-                }
-            }
-            self.statuses.send(found);
-            let now = self.clock.now();
-            let trackers = groups.iter().flat_map(|(_, trackers)| trackers);
-            let next = trackers
-                .map(|(_, it)| it.next_probe_at())
-                .fold(now + SLOW_POLL_INTERVAL, Instant::min);
-            // Cancel safe: both branches only wait.
-            tokio::select! {
-                () = self.clock.wait_until(Some(next)) => {}
-                () = shutdown.requested() => return,
-            }
-        }
+impl Actor for ConditionTracker {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
     }
 
+    fn deadline(&self) -> Option<Instant> {
+        let trackers = self.groups.iter().flatten();
+        let polled = trackers.filter(|(condition, tracker)| needs_polling(condition, tracker));
+        let polls = polled.map(|(_, tracker)| tracker.next_probe_at());
+        polls.chain(self.recheck_at).min()
+    }
+
+    async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
+        let services = self.service_penalty(now);
+        let grace_end = self.failing_since.map(|it| it + DAEMON_RESTART_GRACE);
+        self.recheck_at = grace_end.filter(|at| *at > now);
+        let (running, mut found) = (self.running.get(), Vec::new());
+        let mut groups = std::mem::take(&mut self.groups);
+        if let Ok(here) = plan::locate(&running.valid, &self.site.router, &self.site.node) {
+            groups.resize_with(self.roles.iter().count(), Trackers::new);
+            for (role, trackers) in self.roles.iter().zip(&mut groups) {
+                found.extend(self.poll_group(role, here, trackers, services).await);
+            }
+            self.groups = groups;
+        }
+        self.statuses.send_if_changed(found);
+    }
+}
+
+impl ConditionTracker {
     /// A single-node router has no penalty, because it cannot compare its services with those of another router.
-    fn service_penalty(&self, failing_since: &mut Option<Instant>) -> PriorityPenalty {
+    fn service_penalty(&mut self, now: Instant) -> PriorityPenalty {
         let weight = ha::measured::penalty(&self.services.get().faults);
-        let (now, mut penalty) = (self.clock.now(), PriorityPenalty::default());
-        *failing_since =
-            (weight > 0 && self.site.peer().is_some()).then(|| failing_since.unwrap_or(now));
-        match *failing_since {
+        let mut penalty = PriorityPenalty::default();
+        let is_failing = weight > 0 && self.site.peer().is_some();
+        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
+        match self.failing_since {
             Some(since) if now - since >= DAEMON_RESTART_GRACE => penalty.lost = weight,
             Some(_) => penalty.doubtful = weight,
             None => {}
@@ -88,7 +102,7 @@ impl ConditionTracker {
         penalty
     }
 
-    fn poll_group(
+    async fn poll_group(
         &self,
         role: &Role,
         here: (&Router, &Node),
@@ -103,9 +117,14 @@ impl ConditionTracker {
                 Some(place) => before.swap_remove(place).1,
                 None => tracker(condition, here.0, now),
             };
-            if tracker.next_probe_at() <= now {
+            // A paused tracker is polled at once, so that it does not miss the event of a failure.
+            let is_paused = !needs_polling(condition, &tracker);
+            if is_paused {
+                tracker.skip_probes(now);
+            }
+            if is_paused || tracker.next_probe_at() <= now {
                 tracker.on_probe_sent(now);
-                if self.is_satisfied(condition, role, here.1) {
+                if self.is_satisfied(condition, role, here.1).await {
                     tracker.on_reply();
                 } else if known.is_none() {
                     // Fail a new condition at once, so that a node that has just started does not become active during
@@ -127,13 +146,13 @@ impl ConditionTracker {
         for found in &found {
             self.log_change(found);
         }
-        let handicap = PriorityPenalty::of(found.iter().map(|it| it.tracked));
+        let penalty = PriorityPenalty::of(found.iter().map(|it| it.tracked));
         role.redundancy
-            .set_penalty(handicap.saturating_add(services));
+            .set_penalty(penalty.saturating_add(services));
         found
     }
 
-    fn is_satisfied(&self, condition: &Condition, role: &Role, node: &Node) -> bool {
+    async fn is_satisfied(&self, condition: &Condition, role: &Role, node: &Node) -> bool {
         match condition {
             Condition::Routing => self.routing.get().is_ready,
             Condition::Sessions => {
@@ -146,20 +165,30 @@ impl ConditionTracker {
                 up.retain(|interface| interface.link.oper_up);
                 device.is_some_and(|device| up.iter().any(|it| it.device == device.interface_name))
             }
-            Condition::Process(name) => is_process_running(name.as_str()),
+            Condition::Process(name) => {
+                // Reading the `/proc` entries of other processes may block.
+                let name = name.to_string();
+                let search = tokio::task::spawn_blocking(move || is_process_running(&name));
+                search.await.unwrap_or(false)
+            }
         }
     }
 
     fn log_change(&self, found: &ConditionStatus) {
-        let (ConditionStatus { group, name, .. }, standing) = (found, found.tracked.reachability);
+        let (ConditionStatus { group, name, .. }, reachability) =
+            (found, found.tracked.reachability);
         let before = self.statuses.get();
         let before = before
             .iter()
             .find(|it| it.group == *group && it.name == *name);
-        if before.is_some_and(|before| before.tracked.reachability != standing) {
-            tracing::warn!(event = "condition", %group, "tracked {name} is {standing}");
+        if before.is_some_and(|before| before.tracked.reachability != reachability) {
+            tracing::warn!(event = "condition", %group, "tracked {name} is {reachability}");
         }
     }
+}
+
+fn needs_polling(condition: &Condition, tracker: &Tracker) -> bool {
+    matches!(condition, Condition::Process(_)) || !tracker.is_steady()
 }
 
 /// The group's tracked conditions that apply to this node, with their weights. An address owner has none, because its
@@ -167,7 +196,7 @@ impl ConditionTracker {
 fn applicable_conditions<'a>(
     role: &Role,
     (router, node): (&'a Router, &'a Node),
-) -> impl Iterator<Item = &'a (Condition, u8)> {
+) -> Vec<&'a (Condition, u8)> {
     let group = role.group_config(router);
     let group = group.filter(|_| role.redundancy.status().priority != Vrrp::OWNER_PRIORITY);
     let all = group.into_iter().flat_map(|group| &group.conditions);
@@ -177,6 +206,7 @@ fn applicable_conditions<'a>(
         Condition::Interface(tracked) => tracked.node == node.name,
         Condition::Process(_) => true,
     })
+    .collect()
 }
 
 fn tracker(condition: &Condition, router: &Router, now: Instant) -> Tracker {

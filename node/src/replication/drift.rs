@@ -9,15 +9,17 @@
 mod audit_state;
 mod peer;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::RepairCounts;
-use ha::drift::{Precision, Suspect, TableEquality, compare, is_settled};
+use ha::drift::{DifferenceCounts, Precision, Suspect, TableEquality, compare, is_settled};
 use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
 use raft::{Cluster, Health, MemberRole};
 use raft_state::StateGeneration;
-use runtime::{Clock, MailboxSender, Shutdown, watch};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, MailboxSender, Shutdown, watch};
 use tokio::sync::oneshot;
 use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 
@@ -25,7 +27,7 @@ use super::install::{AuditRequest, AuditResult};
 use super::publish;
 use crate::process::site::{NodeIdentity, Peer};
 use crate::roles::Roles;
-use audit_state::AuditState;
+pub(crate) use audit_state::AuditState;
 
 /// Interval between session table audits.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -131,61 +133,73 @@ pub(crate) struct Auditor {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) audits: MailboxSender<AuditRequest>,
     pub(crate) status: watch::Sender<DriftStatus>,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) state: AuditState,
+}
+
+impl Actor for Auditor {
+    type Message = Infallible;
+
+    const STALL_TIMEOUT: Duration = AUDIT_TIMEOUT.saturating_mul(4);
+
+    async fn receive(&mut self) -> Option<Infallible> {
+        std::future::pending().await
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.clock.next_tick(AUDIT_INTERVAL))
+    }
+
+    async fn handle(&mut self, event: Event<Infallible>, _: Instant) {
+        if event == Event::Started {
+            return;
+        }
+        let (mut state, mut shutdown) = (std::mem::take(&mut self.state), self.shutdown.clone());
+        // Cancel safe: nothing depends on the result of a cancelled audit.
+        tokio::select! {
+            () = self.audit(&mut state) => {}
+            () = shutdown.requested() => {}
+        }
+        self.state = state;
+    }
 }
 
 impl Auditor {
-    /// Audits the session tables until the subsystem stops.
-    pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut audit_state = AuditState::default();
-        loop {
-            let next = Some(self.clock.now() + AUDIT_INTERVAL);
-            // Cancel safe: both branches only wait, and nothing depends on the result of a cancelled audit.
-            tokio::select! {
-                () = self.clock.wait_until(next) => {}
-                () = shutdown.requested() => return,
-            }
-            tokio::select! {
-                () = self.audit(&mut audit_state) => {}
-                () = shutdown.requested() => return,
-            }
-        }
-    }
-
     async fn audit(&self, audit_state: &mut AuditState) {
         let started_at = self.clock.now();
-        let state = self.cluster.state.status();
+        let generation = self.cluster.state.status().generation;
         let active = self.roles.is_active();
         let precision = if active {
             Precision::InFlight
         } else {
             Precision::Exact
         };
-        audit_state.update_role_and_generation(active, state.generation, started_at);
+        audit_state.update_role_and_generation(active, generation, started_at);
         let suspects = self.suspects(audit_state, precision, started_at);
-        let judged = !suspects.is_empty();
+        let has_suspects = !suspects.is_empty();
         let room = self.repair_budget(active);
         let Some((audited, table)) = request_audit(&self.audits, suspects, room).await else {
             return;
         };
         let now = self.clock.now();
-        table
-            .install_lags
-            .iter()
-            .for_each(|lag| audit_state.inbound.sample(*lag));
+        for lag in &table.install_lags {
+            audit_state.inbound.sample(*lag);
+        }
         let mut status = self.status.cloned();
-        let figures = &mut status.stats;
-        let digests = (&audited.committed_digest, &table.digest);
-        figures.comparison = audit_state.own.sample(digests.0, digests.1, precision, now);
-        if judged {
+        let committed = &audited.committed_digest;
+        status.stats.comparison = audit_state
+            .own
+            .sample(committed, &table.digest, precision, now);
+        if has_suspects {
             audit_state.finish_listing(&audited.confirmed, now);
-            record_repairs(figures, &audited);
-        } else if figures.comparison.equal as usize == DIGEST_SHARDS {
-            figures.sessions_differing = 0;
+            record_repairs(&mut status.stats, &audited);
+        } else if status.stats.comparison.equal as usize == DIGEST_SHARDS {
+            status.stats.sessions_differing = 0;
         }
         if audit_state.listed.is_none() {
             audit_state.listed = self.list_suspects(audit_state, precision).await;
         }
-        status.committed = self.committed_summary(&audited, state.generation);
+        status.committed = self.committed_summary(&audited, generation);
         status.count_collisions(table.collisions);
         let refused = self.cluster.state.refused() + table.lost_removals;
         status.recently_refused = audit_state.count_recent_refusals(refused, now);
@@ -203,12 +217,7 @@ impl Auditor {
         };
         status.installed = table.digest;
         status.at = Some(now);
-        if self.compare_with_peer(
-            &mut status,
-            audit_state,
-            &audited.committed_digest,
-            state.generation,
-        ) {
+        if self.compare_with_peer(&mut status, audit_state, committed, generation) {
             status.stats.is_corrupt = !self.verify_checksums().await;
         }
         self.status.send(status);
@@ -344,26 +353,22 @@ async fn request_audit(
 }
 
 /// Adds the audit's confirmed differences and repairs to the statistics.
-fn record_repairs(figures: &mut DriftStats, audited: &AuditResult) {
-    figures.sessions_differing = audited.confirmed.len() as u64;
+fn record_repairs(stats: &mut DriftStats, audited: &AuditResult) {
+    stats.sessions_differing = audited.confirmed.len() as u64;
     // No repairs means that the session processors had already converged.
     if audited.repaired != RepairCounts::default() {
-        add_counts(figures, &audited.found, &audited.repaired);
+        add_counts(stats, &audited.found, &audited.repaired);
         log_repairs(&audited.found, &audited.repaired);
     }
 }
 
-fn add_counts(
-    figures: &mut DriftStats,
-    found: &ha::drift::DifferenceCounts,
-    repaired: &RepairCounts,
-) {
-    let all = &mut figures.found;
+fn add_counts(stats: &mut DriftStats, found: &DifferenceCounts, repaired: &RepairCounts) {
+    let all = &mut stats.found;
     all.missing += found.missing;
     all.older += found.older;
     all.newer += found.newer;
     all.unknown += found.unknown;
-    let all = &mut figures.repaired;
+    let all = &mut stats.repaired;
     all.installed += repaired.installed;
     all.removed += repaired.removed;
     all.republished += repaired.republished;
@@ -371,7 +376,7 @@ fn add_counts(
     all.full += repaired.full;
 }
 
-fn log_repairs(found: &ha::drift::DifferenceCounts, repaired: &RepairCounts) {
+fn log_repairs(found: &DifferenceCounts, repaired: &RepairCounts) {
     tracing::warn!(
         event = "drift",
         missing = found.missing,

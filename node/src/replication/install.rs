@@ -1,20 +1,22 @@
 //! Installs the state group's committed changes in the session processors, which keeps the standby hot.
 //!
-//! This task is the only consumer of the change stream, so it also compares the committed and installed
+//! This actor is the only consumer of the change stream, so it also compares the committed and installed
 //! tables at one position of it; see [`AuditRequest`].
+
+use std::time::Duration;
 
 use forwarding::{RepairCounts, Stopped};
 use ha::drift::{DifferenceCounts, Suspect};
 use ha::lag::Lag;
 use raft::{ChangeStream, CommittedUpdate};
 use raft_state::{Checksum, ClusterState};
-use runtime::{Clock, Mailbox, Shutdown};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, Mailbox, Shutdown};
 use session::Repair;
 use tokio::sync::oneshot;
-use types::{Digest, NeighborRecord, SessionChange};
+use types::{Digest, Instant, NeighborRecord, SessionChange};
 
 use super::latency::{LatencyTracer, TraceEvent};
-use crate::configuration::reconcile::wait_after_group_stopped;
 
 /// Number of sessions installed per batch during a full resync.
 const RESYNC_BATCH_SIZE: usize = 4096;
@@ -57,50 +59,70 @@ pub(crate) struct AuditResult {
     pub(crate) resyncs: u64,
 }
 
+pub(crate) enum InstallMessage {
+    Committed(CommittedUpdate),
+    Audit(AuditRequest),
+    /// The state group has stopped on this node.
+    GroupStopped,
+}
+
 /// Installs committed sessions and neighbours in the data plane.
 pub(crate) struct Installer {
     pub(crate) changes: ChangeStream,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) audits: Mailbox<AuditRequest>,
+    /// Dropped when the state group stops, so that further requests fail at once.
+    pub(crate) audits: Option<Mailbox<AuditRequest>>,
     pub(crate) traces: Mailbox<TraceEvent>,
     pub(crate) clock: Clock,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) tracer: LatencyTracer,
+    pub(crate) resyncs: u64,
+}
+
+impl Actor for Installer {
+    type Message = InstallMessage;
+
+    /// A full resync of a large table is one event.
+    const STALL_TIMEOUT: Duration = Duration::from_mins(2);
+
+    async fn receive(&mut self) -> Option<InstallMessage> {
+        let Some(audits) = &mut self.audits else {
+            return std::future::pending().await;
+        };
+        // Cancel safe: a message is consumed only when its branch completes.
+        tokio::select! {
+            committed = self.changes.next() => {
+                Some(committed.map_or(InstallMessage::GroupStopped, InstallMessage::Committed))
+            }
+            audit = audits.next() => audit.map(InstallMessage::Audit),
+        }
+    }
+
+    async fn handle(&mut self, event: Event<InstallMessage>, _: Instant) {
+        // If the data plane has stopped, the exit of its threads ends the node.
+        let _stopped = match event {
+            Event::Message(InstallMessage::Committed(committed)) => self.install(committed).await,
+            Event::Message(InstallMessage::Audit(audit)) => self.audit(audit).await,
+            Event::Message(InstallMessage::GroupStopped) => {
+                if !self.shutdown.is_requested() {
+                    tracing::error!(
+                        group = "state",
+                        "Raft group stopped on this node; forwarding continues"
+                    );
+                }
+                self.audits = None;
+                return;
+            }
+            Event::Started | Event::Deadline => return,
+        };
+    }
 }
 
 impl Installer {
-    /// Installs changes and serves audits until the state group or the data plane stops.
-    pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
-        let mut tracer = LatencyTracer::default();
-        let mut resyncs = 0;
-        loop {
-            // Cancel safe: both branches only wait, and a change is consumed only when its branch completes.
-            let done = tokio::select! {
-                committed = self.changes.next() => {
-                    let Some(committed) = committed else { break };
-                    self.program(committed, &mut tracer, &mut resyncs).await
-                }
-                audit = self.audits.next() => {
-                    let Some(audit) = audit else { break };
-                    self.audit(audit, &mut tracer, &mut resyncs).await
-                }
-            };
-            if done.is_err() {
-                return;
-            }
-        }
-        // Close the audit queue, so that further requests fail at once.
-        drop(self);
-        wait_after_group_stopped("state", &mut shutdown).await;
-    }
-
-    async fn program(
-        &mut self,
-        committed: CommittedUpdate,
-        tracer: &mut LatencyTracer,
-        resyncs: &mut u64,
-    ) -> Result<(), Stopped> {
+    async fn install(&mut self, committed: CommittedUpdate) -> Result<(), Stopped> {
         match committed {
             CommittedUpdate::Snapshot(state) => {
-                *resyncs += 1;
+                self.resyncs += 1;
                 self.install_snapshot(&state).await
             }
             // This node's own changes are installed too, which marks them as committed in the session table.
@@ -113,8 +135,8 @@ impl Installer {
             } => {
                 if own {
                     let now = self.clock.now();
-                    self.take_traces(tracer);
-                    tracer.on_committed(&sessions, now);
+                    self.take_traces();
+                    self.tracer.on_committed(&sessions, now);
                 }
                 self.install_neighbors(neighbors).await?;
                 self.data_plane
@@ -151,36 +173,31 @@ impl Installer {
             .await
     }
 
-    fn take_traces(&mut self, tracer: &mut LatencyTracer) {
+    fn take_traces(&mut self) {
         while let Some(trace) = self.traces.try_next() {
-            tracer.handle(trace);
+            self.tracer.handle(trace);
         }
     }
 
-    async fn audit(
-        &mut self,
-        audit: AuditRequest,
-        tracer: &mut LatencyTracer,
-        resyncs: &mut u64,
-    ) -> Result<(), Stopped> {
-        self.take_traces(tracer);
+    async fn audit(&mut self, audit: AuditRequest) -> Result<(), Stopped> {
+        self.take_traces();
         let now = self.clock.now();
-        let asked = self.changes.checkpoint(|state, applied| {
-            tracer.prune(|id| state.rank(id), now);
+        let checkpoint = self.changes.checkpoint(|state, applied| {
+            self.tracer.prune(|id| state.rank(id), now);
             let sums = (state.digest(), state.checksum());
             ((sums, applied), confirm_suspects(&audit, state))
         });
-        let Some((behind, (((committed_digest, content), applied), confirmed))) = asked else {
+        let Some((behind, (((committed_digest, content), applied), confirmed))) = checkpoint else {
             return Ok(());
         };
         let waiting = behind.iter().map(CommittedUpdate::len).sum::<usize>() as u64;
         for committed in behind {
-            self.program(committed, tracer, resyncs).await?;
+            self.install(committed).await?;
         }
         let (confirmed, repairs) = confirmed;
         let mut found = DifferenceCounts::default();
-        let mended = confirmed.iter().take(repairs.len());
-        for difference in mended.filter_map(Suspect::difference) {
+        let to_repair = confirmed.iter().take(repairs.len());
+        for difference in to_repair.filter_map(Suspect::difference) {
             found.count(difference);
         }
         let repaired = if repairs.is_empty() {
@@ -188,19 +205,19 @@ impl Installer {
         } else {
             self.data_plane.replication().repair(repairs).await?
         };
-        let programmed = self.data_plane.replication().request_digest().await?;
+        let installed_digest = self.data_plane.replication().request_digest().await?;
         // The auditor may have timed out.
-        let _unheard = audit.reply.send(AuditResult {
+        let _receiver_dropped = audit.reply.send(AuditResult {
             committed_digest,
             content,
             applied,
             waiting,
-            installed_digest: Some(programmed),
+            installed_digest: Some(installed_digest),
             confirmed,
             found,
             repaired,
-            outbound: tracer.lag(now),
-            resyncs: *resyncs,
+            outbound: self.tracer.lag(now),
+            resyncs: self.resyncs,
         });
         Ok(())
     }
@@ -245,7 +262,7 @@ mod tests {
         };
         let (confirmed, repairs) = confirm_suspects(&audit, &ClusterState::default());
         assert_eq!(confirmed, audit.suspects);
-        let mended: Vec<_> = repairs.iter().map(|repair| repair.id).collect();
-        assert_eq!(mended, [SessionId(1), SessionId(2)]);
+        let to_repair: Vec<_> = repairs.iter().map(|repair| repair.id).collect();
+        assert_eq!(to_repair, [SessionId(1), SessionId(2)]);
     }
 }

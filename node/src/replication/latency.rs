@@ -70,7 +70,7 @@ impl LatencyTracer {
         }
     }
 
-    /// Stops tracing changes that timed out or were committed by another path. `agreed` returns a session's committed
+    /// Stops tracing changes that timed out or were committed by another path. `committed` returns a session's committed
     /// rank.
     pub(crate) fn prune(&mut self, committed: impl Fn(SessionId) -> Option<Rank>, now: Instant) {
         self.in_flight.retain(|id, (rank, at)| {

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use raft::Cluster;
 use raft_state::{ControlCommand, ControlOutcome, ControlState, port_block};
-use runtime::{Clock, Mailbox};
+use runtime::actor::Event;
+use runtime::{Actor, Mailbox};
 use types::{Instant, NodeId};
 
 use crate::process::site::NodeIdentity;
@@ -31,47 +32,45 @@ const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Provides the data plane with port blocks.
 pub(crate) struct PortBlocks {
     pub(crate) site: NodeIdentity,
-    pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     /// NAT addresses that are running out of ports.
     pub(crate) shortages: Mailbox<IpAddr>,
     /// Blocks that this node has taken without a grant.
     pub(crate) provisional: BTreeMap<IpAddr, Vec<u16>>,
+    /// When to claim blocks again; `None` while there are no provisional ones.
+    pub(crate) retry_at: Option<Instant>,
+}
+
+impl Actor for PortBlocks {
+    type Message = IpAddr;
+
+    async fn receive(&mut self) -> Option<IpAddr> {
+        self.shortages.next().await
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    async fn handle(&mut self, event: Event<IpAddr>, now: Instant) {
+        if let Event::Message(address) = event {
+            self.provide(address).await;
+        } else {
+            self.retry_at = None;
+            for address in self.provisional.keys().copied().collect::<Vec<_>>() {
+                self.sync_committed_grants(address);
+                if self.provisional.contains_key(&address) {
+                    self.claim(address).await;
+                }
+            }
+        }
+        let retry_at = self.retry_at.unwrap_or(now + CLAIM_RETRY_INTERVAL);
+        self.retry_at = (!self.provisional.is_empty()).then_some(retry_at);
+    }
 }
 
 impl PortBlocks {
-    /// Runs until the data plane ends.
-    pub(crate) async fn run(mut self) {
-        let mut again = Instant::START;
-        loop {
-            let owes = !self.provisional.is_empty();
-            // Cancel safe: both branches only wait.
-            let short = tokio::select! {
-                biased;
-                short = self.shortages.next() => match short {
-                    Some(address) => Some(address),
-                    None => return,
-                },
-                () = self.clock.wait_until(owes.then_some(again)) => None,
-            };
-            if let Some(address) = short {
-                self.provide(address).await;
-            } else {
-                let all: Vec<_> = self.provisional.keys().copied().collect();
-                for address in all {
-                    self.sync_committed_grants(address);
-                    if self.provisional.contains_key(&address) {
-                        self.claim(address).await;
-                    }
-                }
-            }
-            if short.is_none() || !owes {
-                again = self.clock.now() + CLAIM_RETRY_INTERVAL;
-            }
-        }
-    }
-
     /// Gets more ports for `address` until it has enough: from committed grants, then by a claim, then provisionally.
     async fn provide(&mut self, address: IpAddr) {
         self.sync_committed_grants(address);

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use forwarding::Event;
 use raft::{Cluster, Health};
-use runtime::{Clock, Mailbox, MailboxSender};
+use runtime::{Actor, Clock, Mailbox, MailboxSender, actor};
 use types::{Epoch, Instant, NeighborRecord, SessionChange, SessionId};
 
 use super::latency;
 use super::latency::TraceEvent;
-use crate::roles::history::timeline::TimelineEvent;
 
 /// Capacity of the data plane's event queue, in batches. When it is full, the data plane merges changes by session.
 pub(crate) const EVENT_QUEUE_CAPACITY: usize = 256;
@@ -28,15 +27,17 @@ pub(crate) struct Publisher {
     pub(crate) events: Mailbox<Event>,
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
-    /// The failover timeline of each redundancy group, in group order.
-    pub(crate) timelines: Vec<MailboxSender<TimelineEvent>>,
-    /// Addresses that need NAT port blocks. A separate task claims them, because claims wait for a quorum.
+    /// Receives the epoch and time of the first packet after a takeover, for each redundancy group in group order.
+    pub(crate) first_packets: Vec<MailboxSender<(Epoch, Instant)>>,
+    /// Addresses that need NAT port blocks. A separate actor claims them, because claims wait for a quorum.
     pub(crate) claims: MailboxSender<IpAddr>,
     /// Reports sampled changes to the latency tracer.
     pub(crate) traces: MailboxSender<TraceEvent>,
     pub(crate) next_trace: Instant,
     /// Whether the last publish was refused, so that only the first refusal is logged.
     pub(crate) was_refused: bool,
+    /// When to check the pending queue again; `None` unless publishing is paused.
+    pub(crate) paused_until: Option<Instant>,
 }
 
 /// The number of pending changes at which publishing pauses.
@@ -44,33 +45,43 @@ pub(crate) fn high_water(cluster: &Cluster) -> usize {
     cluster.state.capacity() * HIGH_WATER_PERCENT / 100
 }
 
+impl Actor for Publisher {
+    type Message = Event;
+
+    async fn receive(&mut self) -> Option<Event> {
+        if self.paused_until.is_some() {
+            std::future::pending::<()>().await;
+        }
+        self.events.next().await
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.paused_until
+    }
+
+    async fn handle(&mut self, event: actor::Event<Event>, now: Instant) {
+        if let actor::Event::Message(event) = event {
+            self.data_plane_event(event).await;
+        }
+        let is_full = self.cluster.state.pending() >= high_water(&self.cluster) && self.may_drain();
+        self.paused_until = is_full.then(|| now + BACKPRESSURE_POLL_INTERVAL);
+    }
+}
+
 impl Publisher {
-    /// Publishes events until the data plane stops.
-    pub(crate) async fn run(mut self) {
-        let high_water = high_water(&self.cluster);
-        while let Some(event) = self.events.next().await {
-            while self.cluster.state.pending() >= high_water && self.may_drain() {
-                let next = Some(self.clock.now() + BACKPRESSURE_POLL_INTERVAL);
-                self.clock.wait_until(next).await;
-            }
-            match event {
-                Event::Sessions(changes) => self.publish(changes, Vec::new()),
-                Event::Neighbors(records) => self.publish(Vec::new(), records),
-                // The data plane reports each shortage once, so the queue can hold all addresses.
-                Event::NatBlocksLow { address } => {
-                    if self.claims.offer(address).is_err() {
-                        tracing::warn!(%address, "too many addresses wait for port blocks");
-                    }
+    async fn data_plane_event(&mut self, event: Event) {
+        match event {
+            Event::Sessions(changes) => self.publish(changes, Vec::new()),
+            Event::Neighbors(records) => self.publish(Vec::new(), records),
+            // The data plane reports each shortage once, so the queue can hold all addresses.
+            Event::NatBlocksLow { address } => {
+                if self.claims.offer(address).is_err() {
+                    tracing::warn!(%address, "too many addresses wait for port blocks");
                 }
-                Event::FirstPacket { group, epoch, at } => {
-                    if let Some(timeline) = self.timelines.get(usize::from(group.ordinal()))
-                        && timeline
-                            .send(TimelineEvent::FirstPacket { epoch, at })
-                            .await
-                            .is_err()
-                    {
-                        tracing::error!("the failover timeline task has stopped");
-                    }
+            }
+            Event::FirstPacket { group, epoch, at } => {
+                if let Some(timeline) = self.first_packets.get(usize::from(group.ordinal())) {
+                    let _closed_at_shutdown = timeline.send((epoch, at)).await;
                 }
             }
         }

@@ -4,56 +4,93 @@ use std::time::Duration;
 
 use ha::sync_state::{PeerReachability, SyncFacts, SyncStateTracker};
 use raft::{Health, StateGroup};
-use runtime::{Clock, Shutdown};
-use types::{GroupId, PerGroup};
+use runtime::actor::Event;
+use runtime::{Actor, Clock};
+use types::{GroupId, Instant, PerGroup, SessionSyncState};
 
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
-/// How often the sync state is evaluated; well below the time that a state change needs to be confirmed.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A log entry must be applied within this time. It is also the polling interval while this node catches up.
+const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
+/// The polling interval otherwise. Log progress has no notification.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Polls the state group's progress for the data plane.
+/// Follows the state group's progress for the data plane.
 pub(crate) struct SyncMonitor {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) state: StateGroup,
     pub(crate) roles: Roles,
     pub(crate) data_plane: forwarding::Handle,
+    pub(crate) inputs: Inputs,
+    pub(crate) progress: SyncProgress,
+}
+
+#[derive(Default)]
+pub(crate) struct SyncProgress {
+    trackers: PerGroup<SyncStateTracker>,
+    reported: PerGroup<Option<SessionSyncState>>,
+    /// The last log index at an earlier time. Under steady load some entry is always pending, so only the entries up
+    /// to this one must be applied.
+    checkpoint: Option<(u64, Instant)>,
+    is_behind: bool,
+    poll_at: Instant,
+}
+
+impl SyncProgress {
+    /// Updates `is_behind`, unless the entries of the last checkpoint still have time to be applied.
+    fn check_log(&mut self, applied: u64, last_log: u64, now: Instant) {
+        if self
+            .checkpoint
+            .is_none_or(|(_, at)| now - at >= APPLY_TIMEOUT)
+        {
+            let due = self.checkpoint.map_or(last_log, |(index, _)| index);
+            self.is_behind = applied < due.min(last_log);
+            self.checkpoint = Some((last_log, now));
+        }
+    }
+}
+
+impl Actor for SyncMonitor {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.progress.poll_at)
+    }
+
+    async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
+        let status = self.state.status();
+        self.progress
+            .check_log(status.applied, status.last_log, now);
+        let is_current = status.health == Health::Ok && !self.progress.is_behind;
+        let mut is_catching_up = self.progress.is_behind || status.applied < status.last_log;
+        for (group, gate) in self.roles.gates().iter() {
+            let facts = self.facts(group, is_current);
+            let sync_state = self.progress.trackers[group].update(facts, now);
+            is_catching_up |= facts.active && sync_state == SessionSyncState::CatchingUp;
+            if self.progress.reported[group].replace(sync_state) != Some(sync_state) {
+                if gate.role().is_some() {
+                    tracing::info!(%sync_state, ?group, "session sync state changed");
+                }
+                self.data_plane
+                    .replication()
+                    .set_sync_state(group, sync_state);
+            }
+        }
+        self.progress.poll_at = match self.progress.checkpoint {
+            Some((_, at)) if is_catching_up => at + APPLY_TIMEOUT,
+            Some(_) | None => self.clock.next_tick(IDLE_INTERVAL),
+        };
+    }
 }
 
 impl SyncMonitor {
-    /// Updates the data plane's sync state until the subsystem stops.
-    pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut judges = PerGroup::<SyncStateTracker>::default();
-        let mut reported = PerGroup::default();
-        let mut logged = u64::MAX;
-        loop {
-            let status = self.state.status();
-            // Under steady load some entry is always pending, so only those of the previous poll must be applied.
-            let due = std::mem::replace(&mut logged, status.last_log).min(status.last_log);
-            let is_current = status.health == Health::Ok && status.applied >= due;
-            for (group, gate) in self.roles.gates().iter() {
-                let sync_state =
-                    judges[group].update(self.facts(group, is_current), self.clock.now());
-                if reported[group] != Some(sync_state) {
-                    if gate.role().is_some() {
-                        tracing::info!(%sync_state, ?group, "session sync state changed");
-                    }
-                    self.data_plane
-                        .replication()
-                        .set_sync_state(group, sync_state);
-                    reported[group] = Some(sync_state);
-                }
-            }
-            // Cancel safe: both branches only wait.
-            tokio::select! {
-                () = self.clock.tick(POLL_INTERVAL) => {}
-                () = shutdown.requested() => return,
-            }
-        }
-    }
-
     fn facts(&self, group: GroupId, state_current: bool) -> SyncFacts {
         SyncFacts {
             peer: match self.site.peer() {
@@ -64,5 +101,31 @@ impl SyncMonitor {
             active: self.roles.gates().of(group).role().is_some(),
             state_current,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pending_entry_counts_as_lag_only_after_the_apply_timeout() {
+        let mut progress = SyncProgress::default();
+        let samples = [
+            (5, 5, 0),
+            (5, 9, 100),
+            (5, 9, 101),
+            (8, 12, 200),
+            (12, 20, 300),
+        ];
+        let is_behind = samples.map(|(applied, last_log, ms)| {
+            progress.check_log(
+                applied,
+                last_log,
+                Instant::START + Duration::from_millis(ms),
+            );
+            progress.is_behind
+        });
+        assert_eq!(is_behind, [false, false, false, true, false]);
     }
 }

@@ -1,5 +1,6 @@
 //! Compiles a configuration for the analysis, with stand-ins for the addresses that are known only at run time.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -74,13 +75,16 @@ impl StandIns {
     }
 
     /// `valid` with a lease on each DHCP client.
-    pub(super) fn lease(&self, valid: &Valid) -> Valid {
+    pub(super) fn lease<'a>(&self, valid: &'a Valid) -> Cow<'a, Valid> {
+        if self.leases.is_empty() {
+            return Cow::Borrowed(valid);
+        }
         let clients = valid
             .router(self.router.as_str())
             .into_iter()
             .flat_map(clients);
         let leases = clients.filter_map(|it| Some((it.giid, self.leases.get(&it.name)?.clone())));
-        valid.with_leases(self.router.as_str(), &leases.collect())
+        Cow::Owned(valid.with_leases(self.router.as_str(), &leases.collect()))
     }
 
     pub(super) fn fetched(&self, valid: &Valid) -> Fetched {

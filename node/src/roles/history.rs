@@ -2,4 +2,3 @@
 
 pub(crate) mod recorder;
 pub(crate) mod session_loss;
-pub(crate) mod timeline;

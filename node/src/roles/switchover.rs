@@ -8,7 +8,7 @@ use config::valid::{RedundancyGroup, Router};
 use ha::placement::PlacementRequest;
 use ha::verdict::{Check, CheckFailure, Verdict};
 use runtime::Clock;
-use types::{EpochGate, Giid, GroupId, Instant, Name, NodeId, PeerState, SwitchoverReason};
+use types::{EpochGate, GroupId, Instant, Name, NodeId, PeerState, SwitchoverReason};
 use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
 
 use crate::plan;
@@ -146,17 +146,6 @@ impl Role {
         )
     }
 
-    /// Simulates a link loss on `interface`, and waits up to `timeout` for the peer to take over.
-    pub(crate) async fn simulate_link_loss(
-        &self,
-        interface: Giid,
-        started_at: Instant,
-        timeout: Duration,
-    ) -> SwitchoverOutcome {
-        self.redundancy.simulate_link_failure(interface);
-        self.wait_for_outcome(started_at, timeout, |_| true).await
-    }
-
     /// Releases the active role, and waits up to `timeout` for the outcome.
     pub(crate) async fn hand_over(
         &self,
@@ -167,7 +156,7 @@ impl Role {
             .await
     }
 
-    /// Like `hand_over`, but also accepts a transition that has happened since `begun`.
+    /// Like `hand_over`, but also accepts a transition that has happened since `started_at`.
     pub(crate) async fn hand_over_since(
         &self,
         started_at: Instant,
@@ -203,7 +192,7 @@ impl Role {
         (outcome, silent_for)
     }
 
-    /// Polls for the outcome of a role release after `begun`, until `timeout` or until `goes_on` returns false.
+    /// Polls for the outcome of a role release after `started_at`, until `timeout` or until `keep_waiting` returns false.
     pub(crate) async fn wait_for_outcome(
         &self,
         started_at: Instant,
@@ -231,7 +220,7 @@ impl Role {
     }
 }
 
-/// Derives the outcome of a role release after `begun` from the group's status.
+/// Derives the outcome of a role release after `started_at` from the group's status.
 fn outcome(status: &GroupStatus, started_at: Instant) -> SwitchoverOutcome {
     let last = status.last_transition;
     if last.is_none_or(|last| last.decided_at <= started_at) {

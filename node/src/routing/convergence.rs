@@ -12,7 +12,7 @@ use crate::process::format::millis;
 use crate::roles::switchover::Role;
 
 /// Capacity of the queue of convergence records that wait for a quorum. Further records appear only in this node's log.
-pub(crate) const RECORD_QUEUE_CAPACITY: usize = 32;
+pub(super) const RECORD_QUEUE_CAPACITY: usize = 32;
 /// Delay between attempts to commit a record.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -39,7 +39,7 @@ pub(super) fn from_sweep(
 }
 
 /// Commits each queued record, with retries, until the queue closes. Cancel safe.
-pub(crate) async fn record(mut records: Mailbox<Convergence>, control: Control, clock: Clock) {
+pub(super) async fn record(mut records: Mailbox<Convergence>, control: Control, clock: Clock) {
     while let Some(record) = records.next().await {
         let command = ControlCommand::RecordConvergence(record);
         while let Err(error) = control.propose(command.clone()).await {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use config::valid::{Protocols, RestartMode};
 use fib::Origin;
-use forwarding::{InterfaceRole, RoutingPuntFilter};
+use forwarding::RoutingPuntFilter;
 use frr::{DesiredState, Plan, PlanInputs, Stack, Status};
 use routing::{DependentRoute, Event, Rib};
 use runtime::mailbox::mailbox;
@@ -25,9 +25,6 @@ use crate::process::format::millis;
 const EVENT_QUEUE_CAPACITY: usize = 16;
 /// Delay before retrying to create FRR's network namespaces.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often link state is polled. A link is reported to FRR as down only after two polls: by then any failover has
-/// happened, and the peer holds the routes that FRR would withdraw.
-const LINK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct LocalStack {
@@ -38,17 +35,21 @@ pub(super) struct LocalStack {
     run: Option<StackInstance>,
     /// Why the stack failed to start, and when to retry.
     pub(super) failure: Option<(String, Instant)>,
-    /// The interfaces that were down at the last poll, and the time of the next poll.
-    links: (BTreeSet<Giid>, Instant),
     /// For each BGP neighbour: since when it has had this node's routes, and whether it is a graceful restart helper.
     announced: BTreeMap<IpAddr, (Instant, bool)>,
     collisions: frr::CollisionGuard,
 }
 
+/// The inputs of FRR's plan.
+pub(super) struct StackInputs {
+    pub(super) intent: Arc<RoutingIntent>,
+    pub(super) dependent: Vec<DependentRoute>,
+    pub(super) is_standby: bool,
+}
+
 /// One running instance of the FRR stack. Dropping it stops the daemons.
 struct StackInstance {
-    /// The inputs of the current FRR plan: the routing intent, the dependent routes, and whether this node is standby.
-    plan_inputs: (Arc<RoutingIntent>, Vec<DependentRoute>, bool),
+    inputs: StackInputs,
     /// The FRR version that the plan is for.
     version: frr::Version,
     /// The directory of the daemons' sockets.
@@ -86,20 +87,21 @@ impl LocalStack {
         event.filter(|_| before != self.configured)
     }
 
-    /// Waits for the stack's next event. Cancel safe.
-    pub(super) async fn next(&mut self) -> Event {
+    /// Waits for the stack's next event, or returns `None` when its status changes. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Event> {
         let Some(run) = &mut self.run else {
             return std::future::pending().await;
         };
-        // Cancel safe: both branches only wait.
+        // Cancel safe: all branches only wait.
         let event = tokio::select! {
             event = run.events.next() => event,
             _ended = run.tasks.join_next() => None,
+            Ok(()) = run.status.changed() => return None,
         };
-        event.unwrap_or_else(|| {
+        event.or_else(|| {
             tracing::error!("a routing stack task exited; restarting the stack");
             self.run = None;
-            Event::Disconnected
+            Some(Event::Disconnected)
         })
     }
 
@@ -155,46 +157,41 @@ impl LocalStack {
         self.failure = None;
     }
 
-    /// Starts, restarts or reconfigures FRR to match the routing intent and the link state.
+    /// Starts, restarts or reconfigures FRR. `version` is `None` if no supported FRR is installed.
     pub(super) async fn reconcile(
         &mut self,
         ctx: &RoutingContext,
-        (intent, dependent): (&Arc<RoutingIntent>, &[DependentRoute]),
-        is_standby: bool,
+        inputs: StackInputs,
+        version: Option<frr::Version>,
+        down: BTreeSet<Giid>,
     ) {
-        let now = ctx.clock.now();
-        let version = ctx.programs.version(now).ok();
+        let (now, intent) = (ctx.clock.now(), Arc::clone(&inputs.intent));
         if self.run.as_mut().is_some_and(|run| {
-            run.plan_inputs.0.punt_interfaces != intent.punt_interfaces
+            run.inputs.intent.punt_interfaces != intent.punt_interfaces
                 || version.is_some_and(|it| it != run.version)
                 || run.needs_new_home(&ctx.home)
         }) {
             self.stop(now);
         }
-        if self.run.is_none() && self.failure.as_ref().is_none_or(|(_, at)| now >= *at) {
-            match StackInstance::start(ctx, (intent, dependent), is_standby).await {
+        if let Some(run) = &mut self.run {
+            run.set_inputs(inputs);
+        } else if self.failure.as_ref().is_none_or(|(_, at)| now >= *at) {
+            match StackInstance::start(ctx, inputs, version).await {
                 Ok(run) => (self.run, self.failure) = (Some(run), None),
                 Err(error) => self.failure = Some((format!("{error:#}"), now + RETRY_INTERVAL)),
             }
         }
         self.poll_bgp_sessions(now);
-        let down = self.poll_links(ctx, now);
-        let Some(run) = &mut self.run else { return };
-        let (known, routes, stood_by) = &run.plan_inputs;
-        if !Arc::ptr_eq(known, intent) || routes != dependent || *stood_by != is_standby {
-            run.plan_inputs = (Arc::clone(intent), dependent.to_vec(), is_standby);
-            run.replan();
-        }
+        let Some(run) = &self.run else { return };
         let protocols = self.rib.protocols().iter();
         let holding = protocols.filter(|(_, protocol)| protocol.holds_since().is_some());
-        run.orders.send_modify(|orders| {
-            orders.may_start = version.is_some();
-            orders.converging = holding.map(|(origin, _)| *origin).collect();
-            if let Some(down) = down {
-                orders.down = down;
-            }
+        run.orders.send_if_changed(DesiredState {
+            plan: Arc::clone(&run.orders.get().plan),
+            may_start: version.is_some(),
+            down,
+            converging: holding.map(|(origin, _)| *origin).collect(),
         });
-        self.guard_restarts(intent, now);
+        self.guard_restarts(&intent, now);
     }
 
     /// Makes the data plane withhold the packets that would abort a graceful restart.
@@ -238,20 +235,6 @@ impl LocalStack {
         });
         self.announced = announced.collect();
     }
-
-    fn poll_links(&mut self, ctx: &RoutingContext, now: Instant) -> Option<BTreeSet<Giid>> {
-        if now < self.links.1 {
-            return None;
-        }
-        let interfaces = ctx.data_plane.interfaces().list().into_iter();
-        let down = interfaces.filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
-        let next = (
-            down.map(|interface| interface.giid).collect(),
-            now + LINK_POLL_INTERVAL,
-        );
-        let (before, _) = std::mem::replace(&mut self.links, next);
-        Some(&before & &self.links.0)
-    }
 }
 
 /// The route origins of the protocols configured in `protocols`.
@@ -263,13 +246,12 @@ pub(super) fn configured_origins(protocols: &Protocols) -> impl Iterator<Item = 
 impl StackInstance {
     async fn start(
         ctx: &RoutingContext,
-        (intent, dependent): (&Arc<RoutingIntent>, &[DependentRoute]),
-        is_standby: bool,
+        inputs: StackInputs,
+        version: Option<frr::Version>,
     ) -> anyhow::Result<Self> {
-        let version = ctx.programs.version(ctx.clock.now());
         let home = socket_directory::choose(&ctx.home);
-        let folders = (ctx.programs.directory(), home.as_path());
-        let stack = Stack::prepare(folders, &intent.punt_interfaces, ctx.clock).await?;
+        let folders = (ctx.frr_directory.as_path(), home.as_path());
+        let stack = Stack::prepare(folders, &inputs.intent.punt_interfaces, ctx.clock).await?;
         let mut tasks = JoinSet::new();
         let (namespace, ends) = stack.veth_pairs();
         for &frr::VethPair {
@@ -293,7 +275,7 @@ impl StackInstance {
             watch::channel(Status::default()),
         );
         let mut run = Self {
-            plan_inputs: (Arc::clone(intent), dependent.to_vec(), is_standby),
+            inputs,
             version: version.unwrap_or(frr::Version::OLDEST),
             home,
             checked_failure: None,
@@ -323,8 +305,18 @@ impl StackInstance {
             && socket_directory::choose(usual) != usual
     }
 
+    fn set_inputs(&mut self, inputs: StackInputs) {
+        let old = std::mem::replace(&mut self.inputs, inputs);
+        if !Arc::ptr_eq(&old.intent, &self.inputs.intent)
+            || old.dependent != self.inputs.dependent
+            || old.is_standby != self.inputs.is_standby
+        {
+            self.replan();
+        }
+    }
+
     fn replan(&mut self) {
-        let (intent, dependent, is_standby) = &self.plan_inputs;
+        let (intent, dependent) = (&self.inputs.intent, &self.inputs.dependent);
         let Some(protocols) = &intent.protocols else {
             return;
         };
@@ -339,7 +331,7 @@ impl StackInstance {
             interfaces: &intent.punt_interfaces,
             names: &intent.names,
             statics: &statics.collect::<Vec<_>>(),
-            is_standby: *is_standby,
+            is_standby: self.inputs.is_standby,
             version: self.version,
         };
         let with_bfd = setting.neighbors().filter(|it| it.bfd.is_some());

@@ -1,7 +1,7 @@
 //! Decides which configured next hops are live, and finds the services and routes that have none.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +15,13 @@ use super::peer_failures::{PeerFailures, gateway_id};
 use super::service_paths::{Observations, ServicePaths};
 use crate::plan::routes::RoutingIntent;
 
-/// Between two polls of links and probes.
+/// How often probe results are read while a next hop is failing or has missed a probe.
 pub(super) const POLL: Duration = Duration::from_millis(250);
+/// How often they are read otherwise.
+pub(super) const IDLE_POLL: Duration = Duration::from_secs(1);
+/// FRR sees a link as down after this time. By then any failover has happened, and the peer holds the routes that FRR
+/// would withdraw.
+const FRR_LINK_HOLD: Duration = Duration::from_millis(250);
 /// A failure counts after this time. If only this node has it, the active role moves first and no session has to end.
 const HOLD: Duration = Duration::from_millis(900);
 /// Failures in one status message to the peer.
@@ -32,10 +37,14 @@ pub(super) struct Monitor {
     standby: BTreeSet<Giid>,
     /// The next hop of each route of [`RoutingIntent::fixed`].
     routes: Vec<Option<Hop>>,
-    /// Since when each gateway, and each link, has been failing.
-    failing: (BTreeMap<Hop, Instant>, BTreeMap<Giid, Instant>),
-    /// `None` after a commit.
-    poll_at: Option<Instant>,
+    /// Since when each gateway has been failing.
+    failing_gateways: BTreeMap<Hop, Instant>,
+    /// Since when each link has been down.
+    failing_links: BTreeMap<Giid, Instant>,
+    /// Whether the configuration has changed since the last poll.
+    is_reconfigured: bool,
+    /// `None` while there is no next hop to watch.
+    pub(super) poll_at: Option<Instant>,
     pub(super) state: Arc<NextHops>,
 }
 
@@ -49,7 +58,8 @@ impl Monitor {
     ) {
         self.routes = intent.fixed.iter().map(|it| next_hop(intent, it)).collect();
         self.services.configure(authority, router, node);
-        (self.intent, self.poll_at) = (Arc::clone(intent), None);
+        self.intent = Arc::clone(intent);
+        (self.is_reconfigured, self.poll_at) = (true, Some(Instant::START));
     }
 
     /// Whether the configuration has no next hop to watch.
@@ -60,13 +70,26 @@ impl Monitor {
             && self.intent.protocols.is_none()
     }
 
+    /// Whether the peer probes some of the next hops for this node.
+    pub(super) fn is_standby(&self) -> bool {
+        !self.standby.is_empty()
+    }
+
+    pub(super) fn links_down_for_frr(&self, now: Instant) -> BTreeSet<Giid> {
+        held_for(&self.failing_links, FRR_LINK_HOLD, now)
+    }
+
+    /// Brings the next poll forward to `at`.
+    pub(super) fn poll_by(&mut self, at: Instant) {
+        self.poll_at = self.poll_at.min(Some(at));
+    }
+
     /// Updates [`Monitor::state`] if a poll is due.
     pub(super) fn poll(&mut self, around: &RoutingContext) {
         let now = around.clock.now();
-        if self.poll_at.is_some_and(|at| now < at || self.is_idle()) {
+        if self.poll_at.is_none_or(|at| now < at) {
             return;
         }
-        let is_committed = self.poll_at.replace(now + POLL).is_none();
         let interfaces = if self.is_idle() {
             Vec::new()
         } else {
@@ -75,7 +98,7 @@ impl Monitor {
         let down = interfaces
             .iter()
             .filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
-        let links_down = held(&mut self.failing.1, down.map(|it| it.giid), now);
+        let links_down = held(&mut self.failing_links, down.map(|it| it.giid), now);
         let configured = self.services.hops().chain(self.routes.iter().flatten());
         let probed: BTreeSet<_> = configured
             .filter(|hop| !hop.is_closed() && !links_down.contains(&hop.interface))
@@ -90,7 +113,7 @@ impl Monitor {
                 .unresponsive_gateways()
                 .intersection(&probed),
         );
-        let dead = held(&mut self.failing.0, dead.into_iter(), now);
+        let dead = held(&mut self.failing_gateways, dead.into_iter(), now);
         let mut next = NextHops {
             probed,
             dead,
@@ -99,9 +122,25 @@ impl Monitor {
             ..NextHops::default()
         };
         self.update_paths(around, &interfaces, &mut next);
-        if is_committed || next != *self.state {
+        if std::mem::take(&mut self.is_reconfigured) || next != *self.state {
             self.replace_state(next);
         }
+        let period = if self.is_steady(around) {
+            IDLE_POLL
+        } else {
+            POLL
+        };
+        self.poll_at = (!self.is_idle()).then(|| around.clock.next_tick(period));
+    }
+
+    /// Whether every link is up, and every probe that this node sends has been answered.
+    fn is_steady(&self, around: &RoutingContext) -> bool {
+        let responsive = around.data_plane.routes().responsive_gateways();
+        let mut silent = self.state.probed.difference(&responsive);
+        self.failing_links.is_empty()
+            && self.failing_gateways.is_empty()
+            && silent.all(|hop| self.standby.contains(&hop.interface))
+            && self.services.is_steady(&self.standby)
     }
 
     /// Adds the peer's failures and the results of reachability probes to `next`.
@@ -120,15 +159,7 @@ impl Monitor {
         self.peer.update(around, &next.probed, &standby);
         next.dead.extend(&self.peer.dead_gateways);
         let routing = around.view.get().routing.clone();
-        let route = |target| {
-            let dst = Endpoint::new(target, 0);
-            let key = FlowKey {
-                src: dst,
-                dst,
-                protocol: Protocol::UDP,
-            };
-            routing.hop(&self.intent.configured.fib, target, &key, |_| true)
-        };
+        let route = |target| lookup(&routing, &self.intent, target);
         let seen = Observations {
             now: around.clock.now(),
             results: around.data_plane.routes().probe_results(),
@@ -190,20 +221,11 @@ impl Monitor {
             .map(|(route, _)| route.prefix)
             .chain(lost)
             .filter(|prefix| {
-                let dst = Endpoint::new(prefix.network(), 0);
-                let key = FlowKey {
-                    src: dst,
-                    dst,
-                    protocol: Protocol::UDP,
-                };
+                let address = prefix.network();
                 // The host route to a tracked address carries only probes.
                 let is_probe = prefix.prefix_len() == prefix.max_prefix_len()
-                    && dependent.iter().any(|it| it.gateway == dst.ip);
-                !is_probe
-                    && !routing
-                        .hop(&self.intent.configured.fib, dst.ip, &key, |_| true)
-                        .iter()
-                        .any(is_live)
+                    && dependent.iter().any(|it| it.gateway == address);
+                !is_probe && !lookup(routing, &self.intent, address).iter().any(is_live)
             });
         let services = self
             .services
@@ -235,14 +257,21 @@ fn next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop>
         .target()
         .hops()
         .first()?;
-    Some(to_hop(hop.interface, hop.gateway))
+    Some(Hop {
+        interface: hop.interface,
+        neighbor: hop.gateway.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+    })
 }
 
-fn to_hop(interface: Giid, gateway: Option<IpAddr>) -> Hop {
-    Hop {
-        interface,
-        neighbor: gateway.unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into()),
-    }
+/// The next hop that the data plane uses for `address`.
+fn lookup(routing: &Routing, intent: &RoutingIntent, address: IpAddr) -> Option<Hop> {
+    let dst = Endpoint::new(address, 0);
+    let key = FlowKey {
+        src: dst,
+        dst,
+        protocol: Protocol::UDP,
+    };
+    routing.hop(&intent.configured.fib, address, &key, |_| true)
 }
 
 /// Records what is `failing` now, and returns what has been for [`HOLD`].
@@ -254,9 +283,17 @@ fn held<T: Copy + Ord>(
     *since = failing
         .map(|it| (it, since.get(&it).copied().unwrap_or(now)))
         .collect();
+    held_for(since, HOLD, now)
+}
+
+fn held_for<T: Copy + Ord>(
+    since: &BTreeMap<T, Instant>,
+    hold: Duration,
+    now: Instant,
+) -> BTreeSet<T> {
     since
         .iter()
-        .filter(|(_, since)| now - **since >= HOLD)
+        .filter(|(_, since)| now - **since >= hold)
         .map(|(it, _)| *it)
         .collect()
 }

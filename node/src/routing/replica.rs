@@ -16,7 +16,7 @@ const MAX_REPLICA_LAG: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     /// Whether the replicated routes have been inherited. Publishing before that would withdraw routes from the peer.
-    has_inherited: bool,
+    pub(super) has_inherited: bool,
     /// Checksums of the recent local route tables, each with the last time it was current.
     versions: VecDeque<(u64, Instant)>,
     /// Since when the replicated routes have matched none of `versions`.

@@ -37,7 +37,7 @@ impl Fault {
 }
 
 /// A path as it is configured.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Path {
     pub(crate) service: Name,
     pub(crate) route: ServiceRoute,
@@ -49,7 +49,7 @@ pub(crate) struct Path {
 }
 
 /// A path and its current state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PathStatus {
     pub(crate) path: Arc<Path>,
     /// Without a gateway, the neighbour is the unspecified address.
@@ -148,6 +148,18 @@ impl ServicePaths {
     /// The paths that do not pass their probes, for the peer.
     pub(super) fn failures(&self) -> impl Iterator<Item = u64> {
         self.failed.keys().map(|it| it.0)
+    }
+
+    /// Whether no probe that this node sends can change the state of a path within two rounds.
+    pub(super) fn is_steady(&self, standby: &BTreeSet<Giid>) -> bool {
+        let is_own = |it: &&PathStatus| it.hop.is_some_and(|hop| !standby.contains(&hop.interface));
+        self.statuses.iter().filter(is_own).all(|status| {
+            let mut profiles = status.path.reachability.iter().flat_map(|it| &it.probes);
+            let mut results = status.probes.iter().map(|(_, result)| result);
+            status.fault != Some(Fault::HoldDown)
+                && profiles.all(|it| it.attempts > 2)
+                && results.all(|it| it.is_some_and(|it| it.misses == 0))
+        })
     }
 
     /// Evaluates all paths, and adds their probe targets and failures to `state`.

@@ -11,7 +11,7 @@ use ha::verdict::RoutingFault;
 use routing::{ComputedRoutes, Convergence, DependentRoute, Sweep, Unresolved};
 use types::Instant;
 
-use super::RoutingTask;
+use super::RoutingActor;
 use super::local::LocalStack;
 use super::updates::RouteUpdateStats;
 use crate::plan::routes::RoutingIntent;
@@ -74,16 +74,16 @@ pub(crate) struct SweepRecord {
 }
 
 impl RoutingSnapshot {
-    pub(super) fn of(router: &RoutingTask, learnt: Fib) -> Self {
+    pub(super) fn of(router: &RoutingActor, learnt: Fib) -> Self {
         let (intent, here) = (&router.intent, router.local_stack.as_ref());
-        let before = router.ctx.view.cloned();
+        let before = router.ctx.view.get();
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
             && before.learnt.checksum() == learnt.checksum()
             && before.dependent == router.dependent;
         let moment = if is_as_before {
             ComputedRoutes {
-                fib: before.routing.fib,
-                unresolved: before.unresolved,
+                fib: before.routing.fib.clone(),
+                unresolved: before.unresolved.clone(),
             }
         } else {
             routing::overlay(&intent.configured.fib, &learnt, &router.dependent)
@@ -100,7 +100,7 @@ impl RoutingSnapshot {
         });
         let needed = intent.protocols.as_ref().map(frr::Daemon::needed_for);
         let now = router.ctx.clock.now();
-        let missing = needed.and_then(|it| router.ctx.programs.check(it, now).err());
+        let missing = needed.and_then(|it| router.programs.check(it, now).err());
         let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
         let is_ready = missing.is_none() && (has_routes || router.is_shared());
         let faults = match missing {
@@ -130,6 +130,19 @@ impl RoutingSnapshot {
             is_ready,
             updates: router.updates,
         }
+    }
+
+    /// Whether readers need this snapshot after `before`. FRR's status contains ages, so it always counts as changed.
+    pub(super) fn may_differ_from(&self, before: &Self) -> bool {
+        self.stack.is_some()
+            || before.stack.is_some()
+            || !Arc::ptr_eq(&self.intent, &before.intent)
+            || self.dependent != before.dependent
+            || self.learnt.checksum() != before.learnt.checksum()
+            || !Arc::ptr_eq(&self.routing.next_hops, &before.routing.next_hops)
+            || self.faults != before.faults
+            || self.service_paths != before.service_paths
+            || self.failed_paths != before.failed_paths
     }
 }
 

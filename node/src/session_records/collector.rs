@@ -114,6 +114,11 @@ impl Collector {
         }
     }
 
+    /// From when [`Self::send`] has a backlog to send or a connection to reopen; `None` if it has neither.
+    pub(super) fn resume_at(&self) -> Option<Instant> {
+        (self.connection.is_none() || !self.queue.is_empty()).then_some(self.retry_at)
+    }
+
     fn try_send(&mut self, origin: &Origin, clock: Clock) -> io::Result<()> {
         let (now, is_stream) = (clock.now(), self.is_stream());
         let sequence = self.queue.front().map_or(self.total(), |it| it.sequence);

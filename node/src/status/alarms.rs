@@ -4,11 +4,17 @@ use std::sync::Arc;
 
 use alarms::{AlarmDefinition, AlarmKey, Shelves, Topic};
 use config::Valid;
-use ops::{ApiError, EventFilter};
-use proto::ops::{Alarm, AlarmsReply, Event, EventsReply};
+use ops::ApiError;
+use proto::ops::{Alarm, AlarmsReply, Event, EventsReply, ShowAlarmsRequest, ShowEventsRequest};
 
-use super::NodeView;
-use crate::process::format::{millis, refused};
+use super::{NodeView, Query};
+use crate::process::format::refused;
+
+impl Query for ShowAlarmsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<AlarmsReply, ApiError> {
+        answer_alarms(ctx, self.shelved, self.id.as_deref())
+    }
+}
 
 pub(crate) fn answer_alarms(
     ctx: &NodeView,
@@ -39,27 +45,33 @@ pub(crate) fn alarm_count(ctx: &NodeView) -> u32 {
     shown.count().try_into().unwrap_or(u32::MAX)
 }
 
-pub(crate) fn answer_events(ctx: &NodeView, filter: &EventFilter) -> Result<EventsReply, ApiError> {
+/// The newest events that match `filter`. Audit and configuration events are left out unless `with_audit` is set.
+pub(crate) fn answer_events(
+    ctx: &NodeView,
+    filter: &ShowEventsRequest,
+    with_audit: bool,
+) -> Result<EventsReply, ApiError> {
     let topic = filter.topic.as_deref();
-    if topic == Some(Topic::Audit.as_str()) && !filter.with_audit {
+    if topic == Some(Topic::Audit.as_str()) && !with_audit {
         return Err(ApiError::Denied {
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
     let (picture, valid) = (Arc::clone(&ctx.records.snapshot.get().view), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
-    let from = filter.since.map_or(0, |since| {
-        ctx.clock.unix_millis().saturating_sub(millis(since))
-    });
+    let from = filter
+        .since_ms
+        .map_or(0, |ms| ctx.clock.unix_millis().saturating_sub(ms));
     let is_wanted = |it: &&alarms::Event| {
-        let may_read = filter.with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
+        let may_read = with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
         may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
     };
     let wanted: Vec<_> = picture.events.iter().filter(is_wanted).collect();
     let row = |it: &&alarms::Event| event_row(ctx, it, shelves.as_ref());
-    let older = filter
-        .limit
-        .map_or(0, |limit| wanted.len().saturating_sub(limit));
+    let older = match filter.limit {
+        0 => 0,
+        limit => wanted.len().saturating_sub(limit as usize),
+    };
     Ok(EventsReply {
         events: wanted.iter().skip(older).map(row).collect(),
         matched: wanted.len().try_into().unwrap_or(u64::MAX),

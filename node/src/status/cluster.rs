@@ -1,29 +1,32 @@
 //! `show cluster`.
 
-use proto::ops::{Candidate, ClusterReply, RaftGroup, RaftMember, Survival};
+use ops::ApiError;
+use proto::ops::{Candidate, ClusterReply, RaftGroup, RaftMember, ShowClusterRequest, Survival};
 use raft::{GroupStatus, MemberKind, MemberStatus};
 use raft_state::ControlState;
 use types::NodeId;
 
-use super::NodeView;
 use super::quorum::quorum_view;
+use super::{NodeView, Query};
 use crate::process::format::millis;
 
-pub(crate) fn answer_cluster(ctx: &NodeView) -> ClusterReply {
-    let committed = ctx.cluster.control.state();
-    let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
-    let state_founder = committed
-        .state_generation()
-        .map(|cluster_generation| cluster_generation.bootstrap_node);
-    ClusterReply {
-        groups: vec![
-            raft_group(ctx, &control, control.founder),
-            raft_group(ctx, &state, state_founder.filter(|_| state.generation != 0)),
-        ],
-        quorum: quorum_view(ctx),
-        survivals: forced_quorums(ctx, &committed),
-        candidates: candidates(ctx, &committed),
-        ..ClusterReply::default()
+impl Query for ShowClusterRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ClusterReply, ApiError> {
+        let committed = ctx.cluster.control.state();
+        let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
+        let state_founder = committed
+            .state_generation()
+            .map(|cluster_generation| cluster_generation.bootstrap_node);
+        Ok(ClusterReply {
+            groups: vec![
+                raft_group(ctx, &control, control.founder),
+                raft_group(ctx, &state, state_founder.filter(|_| state.generation != 0)),
+            ],
+            quorum: quorum_view(ctx),
+            survivals: forced_quorums(ctx, &committed),
+            candidates: candidates(ctx, &committed),
+            ..ClusterReply::default()
+        })
     }
 }
 

@@ -3,58 +3,61 @@
 use std::collections::BTreeMap;
 
 use ::dhcp::{ClientStatus, Granted, Plan};
-use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
+use ops::ApiError;
+use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply, ShowDhcpRequest};
 use types::Giid;
 
-use super::NodeView;
+use super::{NodeView, Query};
 
-pub(crate) async fn answer_dhcp(ctx: &NodeView) -> DhcpReply {
-    let (plan, status) = (ctx.dhcp.plan(), ctx.dhcp.status());
-    let granted = ctx.dhcp.granted().await;
-    let mut used = BTreeMap::<Giid, u64>::new();
-    for lease in granted.iter().filter(|lease| {
-        plan.servers
-            .get(&lease.interface)
-            .is_some_and(|it| it.is_dynamic(lease.address))
-    }) {
-        *used.entry(lease.interface).or_default() += 1;
-    }
-    let interface = |giid: &Giid, mode: &str| {
-        let (counters, server) = (
-            status.counters.get(giid).copied().unwrap_or_default(),
-            plan.servers.get(giid),
-        );
-        DhcpInterface {
-            interface: plan.name(*giid),
-            mode: mode.to_owned(),
-            pool_size: server.map(|it| {
-                it.pools
-                    .iter()
-                    .flat_map(|pool| pool.range.clone())
-                    .filter(|ip| !it.assignments.contains_key(ip))
-                    .count() as u64
-            }),
-            pool_used: server.map(|_| used.get(giid).copied().unwrap_or(0)),
-            received: counters.received,
-            sent: counters.sent,
-            ignored: counters.ignored,
+impl Query for ShowDhcpRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<DhcpReply, ApiError> {
+        let (plan, status) = (ctx.dhcp.plan(), ctx.dhcp.status());
+        let granted = ctx.dhcp.granted().await;
+        let mut used = BTreeMap::<Giid, u64>::new();
+        for lease in granted.iter().filter(|lease| {
+            plan.servers
+                .get(&lease.interface)
+                .is_some_and(|it| it.is_dynamic(lease.address))
+        }) {
+            *used.entry(lease.interface).or_default() += 1;
         }
-    };
-    let servers = plan.servers.keys().map(|it| interface(it, "server"));
-    let relays = plan.relays.keys().map(|it| interface(it, "relay"));
-    let clients = plan.clients.keys().map(|it| interface(it, "client"));
-    DhcpReply {
-        replicated: status.is_synchronized,
-        faults: ctx.dhcp.faults().into_iter().map(|it| it.message).collect(),
-        resolvers: plan.resolvers.iter().map(ToString::to_string).collect(),
-        interfaces: servers.chain(relays).chain(clients).collect(),
-        clients: status
-            .clients
-            .iter()
-            .map(|(giid, it)| client(plan.name(*giid), it))
-            .collect(),
-        leases: granted.into_iter().map(|it| lease(&plan, it)).collect(),
-        ..DhcpReply::default()
+        let interface = |giid: &Giid, mode: &str| {
+            let (counters, server) = (
+                status.counters.get(giid).copied().unwrap_or_default(),
+                plan.servers.get(giid),
+            );
+            DhcpInterface {
+                interface: plan.name(*giid),
+                mode: mode.to_owned(),
+                pool_size: server.map(|it| {
+                    it.pools
+                        .iter()
+                        .flat_map(|pool| pool.range.clone())
+                        .filter(|ip| !it.assignments.contains_key(ip))
+                        .count() as u64
+                }),
+                pool_used: server.map(|_| used.get(giid).copied().unwrap_or(0)),
+                received: counters.received,
+                sent: counters.sent,
+                ignored: counters.ignored,
+            }
+        };
+        let servers = plan.servers.keys().map(|it| interface(it, "server"));
+        let relays = plan.relays.keys().map(|it| interface(it, "relay"));
+        let clients = plan.clients.keys().map(|it| interface(it, "client"));
+        Ok(DhcpReply {
+            replicated: status.is_synchronized,
+            faults: ctx.dhcp.faults().into_iter().map(|it| it.message).collect(),
+            resolvers: plan.resolvers.iter().map(ToString::to_string).collect(),
+            interfaces: servers.chain(relays).chain(clients).collect(),
+            clients: status
+                .clients
+                .iter()
+                .map(|(giid, it)| client(plan.name(*giid), it))
+                .collect(),
+            leases: granted.into_iter().map(|it| lease(&plan, it)).collect(),
+            ..DhcpReply::default()
+        })
     }
 }
 

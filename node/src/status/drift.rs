@@ -4,62 +4,67 @@ use std::time::Duration;
 
 use ::ha::drift::TableEquality;
 use ::ha::report::{DirectionStats, DriftStats};
-use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
+use ops::ApiError;
+use proto::ops::{
+    DriftRepairs, HaDriftReply, ReplicationDirection, ShowHaDriftRequest, TableComparison,
+};
 use types::{DIGEST_SHARDS, Instant};
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::process::format::millis;
 
-pub(crate) fn answer_drift(ctx: &NodeView) -> HaDriftReply {
-    let status = ctx.drift.cloned();
-    let here = ctx.site.node.as_str();
-    let mut reply = HaDriftReply {
-        collisions: status.collisions,
-        ..HaDriftReply::default()
-    };
-    if let Some(at) = status.at {
-        let tables = "programmed with agreed".to_owned();
-        let differing = Some(status.stats.sessions_differing);
-        let equality = status.stats.comparison;
-        reply
-            .comparisons
-            .push(comparison(ctx, (here, tables), &equality, differing, at));
-        let ways = [
-            ("to-cluster", &status.outbound),
-            ("from-cluster", &status.inbound),
-        ];
-        reply.directions.extend(directions(here, ways));
-        reply.repairs.push(repairs(here, &status.stats));
+impl Query for ShowHaDriftRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<HaDriftReply, ApiError> {
+        let status = ctx.drift.cloned();
+        let here = ctx.site.node.as_str();
+        let mut reply = HaDriftReply {
+            collisions: status.collisions,
+            ..HaDriftReply::default()
+        };
+        if let Some(at) = status.at {
+            let tables = "programmed with agreed".to_owned();
+            let differing = Some(status.stats.sessions_differing);
+            let equality = status.stats.comparison;
+            reply
+                .comparisons
+                .push(comparison(ctx, (here, tables), &equality, differing, at));
+            let ways = [
+                ("to-cluster", &status.outbound),
+                ("from-cluster", &status.inbound),
+            ];
+            reply.directions.extend(directions(here, ways));
+            reply.repairs.push(repairs(here, &status.stats));
+        }
+        if let Some(peer) = status.status_of(ctx.site.peer().as_ref()) {
+            let name = peer.peer.name.as_str();
+            let tables = format!("programmed on {name} with agreed here");
+            reply.comparisons.push(comparison(
+                ctx,
+                (here, tables),
+                &peer.equality,
+                None,
+                peer.at,
+            ));
+            let report = &peer.report;
+            let tables = "programmed with agreed".to_owned();
+            let differing = Some(report.drift.sessions_differing);
+            let equality = report.drift.comparison;
+            reply.comparisons.push(comparison(
+                ctx,
+                (name, tables),
+                &equality,
+                differing,
+                peer.at,
+            ));
+            let ways = [
+                ("to-cluster", &report.outbound),
+                ("from-cluster", &report.inbound),
+            ];
+            reply.directions.extend(directions(name, ways));
+            reply.repairs.push(repairs(name, &report.drift));
+        }
+        Ok(reply)
     }
-    if let Some(peer) = status.status_of(ctx.site.peer().as_ref()) {
-        let name = peer.peer.name.as_str();
-        let tables = format!("programmed on {name} with agreed here");
-        reply.comparisons.push(comparison(
-            ctx,
-            (here, tables),
-            &peer.equality,
-            None,
-            peer.at,
-        ));
-        let report = &peer.report;
-        let tables = "programmed with agreed".to_owned();
-        let differing = Some(report.drift.sessions_differing);
-        let equality = report.drift.comparison;
-        reply.comparisons.push(comparison(
-            ctx,
-            (name, tables),
-            &equality,
-            differing,
-            peer.at,
-        ));
-        let ways = [
-            ("to-cluster", &report.outbound),
-            ("from-cluster", &report.inbound),
-        ];
-        reply.directions.extend(directions(name, ways));
-        reply.repairs.push(repairs(name, &report.drift));
-    }
-    reply
 }
 
 fn comparison(

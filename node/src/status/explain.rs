@@ -6,36 +6,38 @@ use ::ha::NotReadyReason;
 use ::ha::explain::{Component, Consequence, ExplainInputs, Timers, explain};
 use ::vrrp::GroupStatus;
 use ops::ApiError;
-use proto::ops::{HaConsequence, HaExplainReply};
+use proto::ops::{HaConsequence, HaExplainReply, ShowHaExplainRequest};
 use types::Name;
 
-use super::NodeView;
 use super::ha::failed_checks;
 use super::redundancy::interfaces_of;
+use super::{NodeView, Query};
 use crate::plan;
 use crate::probe::ProbeDestination;
 
-pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
-    let peer = ctx
-        .verdict
-        .get()
-        .pair
-        .as_ref()
-        .and_then(|facts| facts.peer.clone());
-    let answers_on = if peer.is_some_and(|peer| !peer.has_heartbeats) {
-        peer_answers_on(ctx).await
-    } else {
-        None
-    };
-    let failed = ctx.verdict.get().judgement.failed.clone();
-    Ok(HaExplainReply {
-        checks: failed_checks(ctx, failed),
-        consequences: consequences(ctx, answers_on.as_ref())?,
-        ..HaExplainReply::default()
-    })
+impl Query for ShowHaExplainRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
+        let peer = ctx
+            .verdict
+            .get()
+            .pair
+            .as_ref()
+            .and_then(|facts| facts.peer.clone());
+        let answers_on = if peer.is_some_and(|peer| !peer.has_heartbeats) {
+            peer_answers_on(ctx).await
+        } else {
+            None
+        };
+        let failed = ctx.verdict.get().judgement.failed.clone();
+        Ok(HaExplainReply {
+            checks: failed_checks(ctx, failed),
+            consequences: consequences(ctx, answers_on.as_ref())?,
+            ..HaExplainReply::default()
+        })
+    }
 }
 
-/// The consequences of each possible failure, for metrics. Unlike `answer_explain`, it does not probe an unreachable
+/// The consequences of each possible failure, for metrics. Unlike `show ha explain`, it does not probe an unreachable
 /// peer. Empty if there is no failover target.
 pub(crate) fn failure_consequences(ctx: &NodeView) -> Vec<HaConsequence> {
     consequences(ctx, None).unwrap_or_default()

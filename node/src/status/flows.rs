@@ -1,105 +1,109 @@
-//! `show drops recent`, `show service`, `show tenant` and `show sessions records`.
+//! `show drops`, `show service`, `show tenant` and `show sessions records`.
 
 use config::valid::{AccessPolicy, Permission, Service, Transport, TransportProtocol};
 use ops::{ApiError, DropFilter, NameFilter};
 use proto::ops::{
-    RecentDrop, RecentDropsReply, RuleHits, ServiceHits, ServicesReply, SessionRecordsReply,
-    TenantHits, TenantsReply,
+    DropsReply, RecentDrop, RecentDropsReply, RuleHits, ServiceHits, ServicesReply,
+    SessionRecordsReply, ShowDropsRequest, ShowRecentDropsRequest, ShowServicesRequest,
+    ShowSessionRecordsRequest, ShowTenantsRequest, TenantHits, TenantsReply,
 };
 use types::{DropReason, Name};
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::plan;
 
-pub(crate) fn answer_recent_drops(ctx: &NodeView, filter: DropFilter) -> RecentDropsReply {
-    let mut all = ctx.data_plane.flows().recent_drops();
-    // Every link has a steady stream of broadcasts and membership reports.
-    if filter.reason.is_none() {
-        all.retain(|it| it.reason != DropReason::Multicast);
-    }
-    all.retain(|it| {
-        filter.reason.is_none_or(|reason| reason == it.reason)
-            && filter
-                .address
-                .is_none_or(|ip| [it.key.src.ip, it.key.dst.ip].contains(&ip))
-    });
-    let mut names = std::collections::BTreeMap::new();
-    let drops = all.iter().take(filter.limit).map(|it| RecentDrop {
-        last_unix_ms: it.unix_ms,
-        packets: it.packets,
-        reason: it.reason.to_string(),
-        interface: names
-            .entry(it.ingress)
-            .or_insert_with(|| ctx.interface_name(it.ingress))
-            .clone(),
-        protocol: it.key.protocol.to_string(),
-        source: it.key.src.to_string(),
-        destination: it.key.dst.to_string(),
-        tenant: it.tenant.as_ref().map(Name::to_string),
-        service: it.service.as_ref().map(Name::to_string),
-        rule: it.rule.as_ref().map(Name::to_string),
-    });
-    RecentDropsReply {
-        drops: drops.collect(),
-        total: all.len() as u64,
-        ..RecentDropsReply::default()
+impl Query for ShowRecentDropsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<RecentDropsReply, ApiError> {
+        let filter = DropFilter::try_from(&self).map_err(ApiError::invalid)?;
+        let mut all = ctx.data_plane.flows().recent_drops();
+        // Every link has a steady stream of broadcasts and membership reports.
+        if filter.reason.is_none() {
+            all.retain(|it| it.reason != DropReason::Multicast);
+        }
+        all.retain(|it| {
+            filter.reason.is_none_or(|reason| reason == it.reason)
+                && filter
+                    .address
+                    .is_none_or(|ip| [it.key.src.ip, it.key.dst.ip].contains(&ip))
+        });
+        let mut names = std::collections::BTreeMap::new();
+        let drops = all.iter().take(filter.limit).map(|it| RecentDrop {
+            last_unix_ms: it.unix_ms,
+            packets: it.packets,
+            reason: it.reason.to_string(),
+            interface: names
+                .entry(it.ingress)
+                .or_insert_with(|| ctx.interface_name(it.ingress))
+                .clone(),
+            protocol: it.key.protocol.to_string(),
+            source: it.key.src.to_string(),
+            destination: it.key.dst.to_string(),
+            tenant: it.tenant.as_ref().map(Name::to_string),
+            service: it.service.as_ref().map(Name::to_string),
+            rule: it.rule.as_ref().map(Name::to_string),
+        });
+        Ok(RecentDropsReply {
+            drops: drops.collect(),
+            total: all.len() as u64,
+            ..RecentDropsReply::default()
+        })
     }
 }
 
-pub(crate) fn answer_services(
-    ctx: &NodeView,
-    filter: &NameFilter,
-) -> Result<ServicesReply, ApiError> {
-    let (valid, flows) = (ctx.valid(), ctx.data_plane.flows());
-    let (policy, hits) = (flows.policy(), flows.hits());
-    let row = |(name, service): (&str, &Service)| {
-        let rules = policy.rules(&service.name);
-        let sum = |allows: bool| -> u64 {
-            rules
+impl Query for ShowServicesRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ServicesReply, ApiError> {
+        let filter = &NameFilter::new(self.limit, self.name);
+        let (valid, flows) = (ctx.valid(), ctx.data_plane.flows());
+        let (policy, hits) = (flows.policy(), flows.hits());
+        let row = |(name, service): (&str, &Service)| {
+            let rules = policy.rules(&service.name);
+            let sum = |allows: bool| -> u64 {
+                rules
+                    .iter()
+                    .filter(|it| it.allows == allows)
+                    .map(|it| hits.of_rule(it))
+                    .sum()
+            };
+            let interfaces = service
+                .interfaces
                 .iter()
-                .filter(|it| it.allows == allows)
-                .map(|it| hits.of_rule(it))
-                .sum()
+                .map(|it| format!("interface {it}"));
+            ServiceHits {
+                name: name.to_owned(),
+                addresses: service
+                    .addresses
+                    .iter()
+                    .map(ToString::to_string)
+                    .chain(interfaces)
+                    .collect(),
+                transports: service.transports.iter().map(transport).collect(),
+                allowed: sum(true),
+                denied: sum(false),
+                multicast_senders: service.multicast_senders.iter().map(sender_rule).collect(),
+                rules: rules
+                    .iter()
+                    .map(|it| RuleHits {
+                        rule: it.text.to_string(),
+                        hits: hits.of_rule(it),
+                    })
+                    .collect(),
+            }
         };
-        let interfaces = service
-            .interfaces
-            .iter()
-            .map(|it| format!("interface {it}"));
-        ServiceHits {
-            name: name.to_owned(),
-            addresses: service
-                .addresses
+        let all = select(
+            "service",
+            valid
+                .authority()
+                .services
                 .iter()
-                .map(ToString::to_string)
-                .chain(interfaces)
-                .collect(),
-            transports: service.transports.iter().map(transport).collect(),
-            allowed: sum(true),
-            denied: sum(false),
-            multicast_senders: service.multicast_senders.iter().map(sender_rule).collect(),
-            rules: rules
-                .iter()
-                .map(|it| RuleHits {
-                    rule: it.text.to_string(),
-                    hits: hits.of_rule(it),
-                })
-                .collect(),
-        }
-    };
-    let all = select(
-        "service",
-        valid
-            .authority()
-            .services
-            .iter()
-            .map(|it| (it.name.as_str(), it)),
-        filter,
-    )?;
-    Ok(ServicesReply {
-        total: all.len() as u64,
-        services: all.into_iter().take(filter.limit).map(row).collect(),
-        ..ServicesReply::default()
-    })
+                .map(|it| (it.name.as_str(), it)),
+            filter,
+        )?;
+        Ok(ServicesReply {
+            total: all.len() as u64,
+            services: all.into_iter().take(filter.limit).map(row).collect(),
+            ..ServicesReply::default()
+        })
+    }
 }
 
 fn sender_rule(rule: &AccessPolicy) -> String {
@@ -114,46 +118,52 @@ fn sender_rule(rule: &AccessPolicy) -> String {
     format!("{permission} {}", source.join("@"))
 }
 
-pub(crate) fn answer_tenants(
-    ctx: &NodeView,
-    filter: &NameFilter,
-) -> Result<TenantsReply, ApiError> {
-    let (valid, hits) = (ctx.valid(), ctx.data_plane.flows().hits());
-    let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
-    let devices = located.iter().flat_map(|(_, node)| &node.device_interfaces);
-    let interfaces: Vec<_> = devices.flat_map(|it| &it.network_interfaces).collect();
-    let tenants = valid
-        .authority()
-        .tenants
-        .iter()
-        .map(|it| (it.name.as_str(), Some(it)));
-    let all = select("tenant", tenants.chain([("<global>", None)]), filter)?;
-    let rows = all.iter().take(filter.limit).map(|&(name, tenant)| {
-        let key = tenant.map(|it| &it.name);
-        let (counts, members) = (
-            hits.of_tenant(key),
-            tenant.into_iter().flat_map(|it| &it.members),
-        );
-        TenantHits {
-            name: name.to_owned(),
-            interfaces: interfaces
-                .iter()
-                .filter(|it| it.tenant.as_ref() == key)
-                .map(|it| it.name.to_string())
-                .collect(),
-            members: members
-                .flat_map(|it| &it.prefixes)
-                .map(ToString::to_string)
-                .collect(),
-            allowed: counts.allowed,
-            denied: counts.denied,
-        }
-    });
-    Ok(TenantsReply {
-        tenants: rows.collect(),
-        total: all.len() as u64,
-        ..TenantsReply::default()
-    })
+impl Query for ShowTenantsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<TenantsReply, ApiError> {
+        let filter = &NameFilter::new(self.limit, self.name);
+        let (valid, hits) = (ctx.valid(), ctx.data_plane.flows().hits());
+        let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
+        let devices = located.iter().flat_map(|(_, node)| &node.device_interfaces);
+        let interfaces: Vec<_> = devices.flat_map(|it| &it.network_interfaces).collect();
+        let tenants = valid
+            .authority()
+            .tenants
+            .iter()
+            .map(|it| (it.name.as_str(), Some(it)));
+        let all = select("tenant", tenants.chain([("<global>", None)]), filter)?;
+        let rows = all.iter().take(filter.limit).map(|&(name, tenant)| {
+            let key = tenant.map(|it| &it.name);
+            let (counts, members) = (
+                hits.of_tenant(key),
+                tenant.into_iter().flat_map(|it| &it.members),
+            );
+            TenantHits {
+                name: name.to_owned(),
+                interfaces: interfaces
+                    .iter()
+                    .filter(|it| it.tenant.as_ref() == key)
+                    .map(|it| it.name.to_string())
+                    .collect(),
+                members: members
+                    .flat_map(|it| &it.prefixes)
+                    .map(ToString::to_string)
+                    .collect(),
+                allowed: counts.allowed,
+                denied: counts.denied,
+            }
+        });
+        Ok(TenantsReply {
+            tenants: rows.collect(),
+            total: all.len() as u64,
+            ..TenantsReply::default()
+        })
+    }
+}
+
+impl Query for ShowSessionRecordsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<SessionRecordsReply, ApiError> {
+        Ok(answer_session_records(ctx))
+    }
 }
 
 pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
@@ -178,9 +188,9 @@ fn select<'a, T>(
         .collect();
     all.sort_by_key(|(name, _)| *name);
     match wanted {
-        Some(name) if all.is_empty() => Err(ApiError::Refused {
-            reason: format!("there is no {kind} '{name}'"),
-        }),
+        Some(name) if all.is_empty() => {
+            Err(ApiError::refused(format!("there is no {kind} '{name}'")))
+        }
         Some(_) | None => Ok(all),
     }
 }
@@ -200,4 +210,11 @@ fn transport(transport: &Transport) -> String {
         }
     });
     [protocol].into_iter().chain(ports).collect()
+}
+
+impl Query for ShowDropsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<DropsReply, ApiError> {
+        let drops = ctx.data_plane.status().drops().into_iter();
+        Ok(ops::view::drops(drops.map(|it| (it.reason, it.count))))
+    }
 }

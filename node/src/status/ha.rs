@@ -6,22 +6,24 @@ use std::time::Duration;
 use ::ha::verdict::{Check, CheckFailure};
 use ::ha::{Failover, NodeRole};
 use ::vrrp::{GroupStatus, LinkStatus};
-use proto::ops::{FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
+use ops::ApiError;
+use proto::ops::{
+    FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders, ShowHaRequest,
+};
 use raft::GroupStatus as RaftStatus;
 use types::{Epoch, PeerState};
 
 use super::quorum::advice_without_quorum;
 use super::redundancy::interfaces_of;
-use super::{NodeView, links};
+use super::{NodeView, Query, links};
 use crate::health::HealthSnapshot;
 use crate::process::format::{micros, millis};
 use crate::roles::switchover::Role;
 
-/// How long `show ha` waits for the verdict to reflect a role change. It exceeds the health monitor's polling interval.
+/// How long `show ha` waits for the verdict to reflect a role change.
 const VERDICT_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits until the verdict reflects the current roles. It is computed ten times a second, so just after a switchover it
-/// could show both nodes as active.
+/// Waits until the verdict reflects the current roles. Just after a switchover, it could show both nodes as active.
 pub(crate) async fn await_role_status(ctx: &NodeView) {
     let is_current = |verdict: &HealthSnapshot| {
         let groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
@@ -30,11 +32,14 @@ pub(crate) async fn await_role_status(ctx: &NodeView) {
             && groups.all(|(seen, role)| seen.here.is_some() == role.is_active())
     };
     let mut verdict = ctx.verdict.clone();
-    let deadline = Some(ctx.clock.now() + VERDICT_REFRESH_TIMEOUT);
-    // Cancel safe: both branches only wait.
-    tokio::select! {
-        _ = verdict.wait_for(is_current) => {}
-        () = ctx.clock.wait_until(deadline) => {}
+    let _in_time =
+        tokio::time::timeout(VERDICT_REFRESH_TIMEOUT, verdict.wait_for(is_current)).await;
+}
+
+impl Query for ShowHaRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<HaReply, ApiError> {
+        await_role_status(ctx).await;
+        Ok(answer_ha(ctx))
     }
 }
 
@@ -246,9 +251,7 @@ fn link(link: &LinkStatus, has_peer: bool) -> HaLink {
         local: link.local.to_string(),
         remote: link.remote.to_string(),
         up: link.up,
-        rtt_us: link
-            .rtt
-            .map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
+        rtt_us: link.rtt.map(micros),
         loss_percent: has_peer.then_some(link.loss * 100.0),
         sent: link.sent,
         received: link.received,

@@ -3,29 +3,32 @@
 use std::collections::BTreeMap;
 
 use ha::Timeline;
-use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Stat, Takeover};
+use ops::ApiError;
+use proto::ops::{DrillReport, HaHistoryReply, LostSessions, ShowHaHistoryRequest, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
 use runtime::watch;
 
-use super::NodeView;
 use super::stats::stats;
+use super::{NodeView, Query};
 use crate::process::format::count_to_f64;
 use crate::roles::switchover::Role;
 
-pub(crate) fn answer_history(ctx: &NodeView) -> HaHistoryReply {
-    let state = ctx.cluster.control.state();
-    let changes = sort_by_time(state.role_changes().iter()).into_iter().rev();
-    HaHistoryReply {
-        changes: changes
-            .map(|change| role_change(ctx, change, &state))
-            .collect(),
-        drills: state
-            .drills()
-            .iter()
-            .rev()
-            .map(|report| drill_report(ctx, report))
-            .collect(),
-        ..HaHistoryReply::default()
+impl Query for ShowHaHistoryRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<HaHistoryReply, ApiError> {
+        let state = ctx.cluster.control.state();
+        let changes = sort_by_time(state.role_changes().iter()).into_iter().rev();
+        Ok(HaHistoryReply {
+            changes: changes
+                .map(|change| role_change(ctx, change, &state))
+                .collect(),
+            drills: state
+                .drills()
+                .iter()
+                .rev()
+                .map(|report| drill_report(ctx, report))
+                .collect(),
+            ..HaHistoryReply::default()
+        })
     }
 }
 

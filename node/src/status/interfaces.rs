@@ -2,11 +2,20 @@
 
 use config::valid::Address;
 use forwarding::{FastPathState, InterfaceRole, InterfaceStatus};
-use proto::ops::{Interface, InterfacesReply};
+use ops::ApiError;
+use proto::ops::{
+    Interface, InterfacesReply, NeighborsReply, ShowInterfacesRequest, ShowNeighborsRequest,
+};
 use types::InterfaceAddress;
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::plan;
+
+impl Query for ShowInterfacesRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<InterfacesReply, ApiError> {
+        Ok(answer_interfaces(ctx))
+    }
+}
 
 pub(crate) fn answer_interfaces(ctx: &NodeView) -> InterfacesReply {
     let interfaces = ctx.data_plane.interfaces().list();
@@ -99,4 +108,11 @@ fn text(address: &InterfaceAddress) -> String {
 
 fn up_or_down(up: bool) -> String {
     if up { "up" } else { "down" }.to_owned()
+}
+
+impl Query for ShowNeighborsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<NeighborsReply, ApiError> {
+        let records = ctx.data_plane.status().neighbors();
+        Ok(ops::view::neighbors(records, |it| ctx.interface_name(it)))
+    }
 }

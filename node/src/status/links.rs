@@ -1,22 +1,25 @@
 //! `show ha links` and the HA link metrics.
 
 use ::vrrp::LinkStatus;
-use proto::ops::{HaLinkDetail, HaLinksReply, Stat};
+use ops::ApiError;
+use proto::ops::{HaLinkDetail, HaLinksReply, ShowHaLinksRequest, Stat};
 
-use super::NodeView;
 use super::stats::{count, flag, stats};
-use crate::process::format::count_to_f64;
+use super::{NodeView, Query};
+use crate::process::format::{count_to_f64, micros};
 
-pub(crate) fn answer_links(ctx: &NodeView) -> HaLinksReply {
-    let redundancy = ctx.roles.first_status();
-    let has_peer = ctx.site.peer().is_some();
-    HaLinksReply {
-        links: redundancy
-            .iter()
-            .flat_map(|status| &status.links)
-            .map(|of| link(of, has_peer))
-            .collect(),
-        ..HaLinksReply::default()
+impl Query for ShowHaLinksRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<HaLinksReply, ApiError> {
+        let redundancy = ctx.roles.first_status();
+        let has_peer = ctx.site.peer().is_some();
+        Ok(HaLinksReply {
+            links: redundancy
+                .iter()
+                .flat_map(|status| &status.links)
+                .map(|of| link(of, has_peer))
+                .collect(),
+            ..HaLinksReply::default()
+        })
     }
 }
 
@@ -63,9 +66,7 @@ fn link(link: &LinkStatus, has_peer: bool) -> HaLinkDetail {
         local: link.local.to_string(),
         remote: link.remote.to_string(),
         state: state(link, has_peer).to_owned(),
-        rtt_us: link
-            .rtt
-            .map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
+        rtt_us: link.rtt.map(micros),
         loss_percent: if has_peer { link.loss * 100.0 } else { 0.0 },
         sent: link.sent,
         send_errors: link.send_errors,

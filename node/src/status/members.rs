@@ -1,12 +1,19 @@
 //! `tandem cluster status`: members and open join tokens.
 
-use proto::ops::{ClusterMember, MembersReply};
+use ops::ApiError;
+use proto::ops::{ClusterMember, MembersReply, ShowMembersRequest};
 use raft::{GroupStatus, MemberRole, Membership, OpenToken};
 use raft_state::MemberRecord;
 use types::NodeId;
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::process::format::millis;
+
+impl Query for ShowMembersRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<MembersReply, ApiError> {
+        Ok(answer_members(ctx))
+    }
+}
 
 pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
     let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());

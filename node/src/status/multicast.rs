@@ -3,42 +3,45 @@
 use std::sync::atomic::Ordering;
 
 use multicast::{Family, Querier, Router};
+use ops::ApiError;
 use proto::ops::{
     MulticastInterface, MulticastMembership, MulticastReply, MulticastRoute, PimNeighbor,
-    RendezvousPoint,
+    RendezvousPoint, ShowMulticastRequest,
 };
 
-use super::NodeView;
+use super::{NodeView, Query};
 
-pub(crate) fn answer_multicast(ctx: &NodeView) -> MulticastReply {
-    let valid = ctx.valid();
-    let pim = valid
-        .router(&ctx.site.router)
-        .and_then(crate::plan::multicast::pim);
-    let router = ctx.multicast.lock();
-    let (fresh, stale) = router.pim_states();
-    let neighbors = fresh
-        .neighbors
-        .union(&stale.neighbors)
-        .map(|it| PimNeighbor {
-            interface: ctx.interface_name(it.0),
-            address: it.1.to_string(),
-            stale: stale.neighbors.contains(it),
-        });
-    let points = pim.into_iter().flat_map(|it| &it.rendezvous_points);
-    MulticastReply {
-        interfaces: interfaces(ctx, &router),
-        memberships: memberships(ctx, &router),
-        routes: routes(ctx, &router),
-        pim_state: router.pim_status().to_owned(),
-        pim_neighbors: neighbors.collect(),
-        rendezvous_points: points
-            .map(|(groups, address)| RendezvousPoint {
-                groups: groups.to_string(),
-                address: address.to_string(),
-            })
-            .collect(),
-        ..MulticastReply::default()
+impl Query for ShowMulticastRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<MulticastReply, ApiError> {
+        let valid = ctx.valid();
+        let pim = valid
+            .router(&ctx.site.router)
+            .and_then(crate::plan::multicast::pim);
+        let router = ctx.multicast.router();
+        let (fresh, stale) = router.pim_states();
+        let neighbors = fresh
+            .neighbors
+            .union(&stale.neighbors)
+            .map(|it| PimNeighbor {
+                interface: ctx.interface_name(it.0),
+                address: it.1.to_string(),
+                stale: stale.neighbors.contains(it),
+            });
+        let points = pim.into_iter().flat_map(|it| &it.rendezvous_points);
+        Ok(MulticastReply {
+            interfaces: interfaces(ctx, &router),
+            memberships: memberships(ctx, &router),
+            routes: routes(ctx, &router),
+            pim_state: router.pim_status().to_owned(),
+            pim_neighbors: neighbors.collect(),
+            rendezvous_points: points
+                .map(|(groups, address)| RendezvousPoint {
+                    groups: groups.to_string(),
+                    address: address.to_string(),
+                })
+                .collect(),
+            ..MulticastReply::default()
+        })
     }
 }
 

@@ -1,12 +1,13 @@
 //! `show peers`, and the metrics of SVR metadata and session recovery.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use forwarding::{PathCounter, PathSnapshot, RECOVERY_BOUNDS};
-use proto::ops::{PathQuality, PeerPath, PeersReply, Stat};
+use ops::ApiError;
+use proto::ops::{PathQuality, PeerPath, PeersReply, ShowPeersRequest, Stat};
 
-use super::NodeView;
+use super::{NodeView, Query};
+use crate::process::format::micros;
 
 const METADATA: [(&str, PathCounter); 9] = [
     ("added", PathCounter::MetadataAdded),
@@ -32,9 +33,14 @@ const RECOVERY: [(&str, PathCounter); 9] = [
     ("stale-answers", PathCounter::Stale),
 ];
 
+impl Query for ShowPeersRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<PeersReply, ApiError> {
+        Ok(answer_peers(ctx))
+    }
+}
+
 pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
     let (peers, now) = (ctx.data_plane.status().peers(), ctx.clock.now());
-    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let path = |PathSnapshot { plan, state, .. }: &PathSnapshot| {
         let status = peers
             .active_since

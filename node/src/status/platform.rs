@@ -1,42 +1,58 @@
-//! `show platform`: the host's hardware and how the node uses it.
+//! `show version` and `show platform`: the host's hardware and how the node uses it.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
 
 use forwarding::{Driver, FastPathState};
 use ops::ApiError;
-use proto::ops::{PlatformDevice, PlatformReply};
+use proto::ops::{
+    PlatformDevice, PlatformReply, ShowPlatformRequest, ShowVersionRequest, VersionReply,
+};
 
-use super::NodeView;
+use super::alarms::alarm_count;
+use super::{NodeView, Query};
 use crate::plan;
 use crate::plan::forwarding::{cores, worker_count_reason};
 
-pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, ApiError> {
-    let mut devices = platform_devices(ctx);
-    // Driver queries and `/proc` reads may block.
-    let query = tokio::task::spawn_blocking(move || {
-        for (name, device) in &mut devices {
-            let Driver {
-                name: driver,
-                bus,
-                receive_queues,
-            } = forwarding::driver(name);
-            (device.driver, device.bus) = (driver, bus);
-            device.receive_queues = receive_queues;
-        }
-        host_platform(devices.into_values().collect())
-    });
-    let part = "platform query thread";
-    let machine = query.await.map_err(|_| ApiError::NotRunning { part })?;
-    let cores = cores();
-    let processors = ctx.data_plane.status().processors().len();
-    Ok(PlatformReply {
-        cores: number(cores),
-        session_processors: number(processors),
-        session_processors_reason: processor_count_reason(ctx, cores),
-        heartbeats: heartbeats(ctx),
-        ..machine
-    })
+impl Query for ShowVersionRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<VersionReply, ApiError> {
+        Ok(VersionReply {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_ms: ctx.clock.now().as_nanos() / 1_000_000,
+            alarms: alarm_count(ctx),
+            ..VersionReply::default()
+        })
+    }
+}
+
+impl Query for ShowPlatformRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<PlatformReply, ApiError> {
+        let mut devices = platform_devices(ctx);
+        // Driver queries and `/proc` reads may block.
+        let query = tokio::task::spawn_blocking(move || {
+            for (name, device) in &mut devices {
+                let Driver {
+                    name: driver,
+                    bus,
+                    receive_queues,
+                } = forwarding::driver(name);
+                (device.driver, device.bus) = (driver, bus);
+                device.receive_queues = receive_queues;
+            }
+            host_platform(devices.into_values().collect())
+        });
+        let part = "platform query thread";
+        let machine = query.await.map_err(|_| ApiError::NotRunning { part })?;
+        let cores = cores();
+        let processors = ctx.data_plane.status().processors().len();
+        Ok(PlatformReply {
+            cores: number(cores),
+            session_processors: number(processors),
+            session_processors_reason: processor_count_reason(ctx, cores),
+            heartbeats: heartbeats(ctx),
+            ..machine
+        })
+    }
 }
 
 /// The data plane's devices by name, without the driver details that must be queried from the kernel.

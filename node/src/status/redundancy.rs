@@ -1,31 +1,34 @@
 //! `show redundancy-groups`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ::vrrp::{
     BfdStatus, GroupState, GroupStatus, NeighborReachability, NeighborStatus, PeerStatus,
 };
+use ops::ApiError;
 use proto::ops::{
-    BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedCondition,
-    TrackedNeighbor,
+    BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, ShowRedundancyGroupsRequest,
+    TrackedCondition, TrackedNeighbor,
 };
 use types::Instant;
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::health::conditions::ConditionStatus;
 use crate::process::format;
+use crate::process::format::micros;
 use crate::redundancy::placement;
 
-pub(crate) fn answer_redundancy_groups(ctx: &NodeView) -> RedundancyGroupsReply {
-    let statuses = ctx.roles.statuses();
-    RedundancyGroupsReply {
-        groups: statuses
-            .iter()
-            .zip(&ctx.placements)
-            .map(|(status, placement)| redundancy_group(ctx, status, *placement.get()))
-            .collect(),
-        ..RedundancyGroupsReply::default()
+impl Query for ShowRedundancyGroupsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<RedundancyGroupsReply, ApiError> {
+        let statuses = ctx.roles.statuses();
+        Ok(RedundancyGroupsReply {
+            groups: statuses
+                .iter()
+                .zip(&ctx.placements)
+                .map(|(status, placement)| redundancy_group(ctx, status, *placement.get()))
+                .collect(),
+            ..RedundancyGroupsReply::default()
+        })
     }
 }
 
@@ -147,7 +150,6 @@ fn effective_priority(priority: u8, lost: u16) -> u32 {
 }
 
 fn bfd_session(status: BfdStatus) -> BfdSession {
-    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     BfdSession {
         state: status.state.to_string(),
         remote_state: status.remote_state.to_string(),

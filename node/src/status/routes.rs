@@ -6,15 +6,14 @@ use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
-use ops::ports::ApiError;
-use ops::{FibFilter, RibFilter};
-use proto::ops::{FibReply, RibReply, Route, RouteSource, Stat};
+use ops::{ApiError, FibFilter, RibFilter};
+use proto::ops::{FibReply, RibReply, Route, RouteSource, ShowFibRequest, ShowRibRequest, Stat};
 use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
-use super::NodeView;
 use super::routing::answer_routing;
 use super::stats::{count, stats};
+use super::{NodeView, Query};
 use crate::process::format::count_to_f64;
 use crate::routing::RoutingSnapshot;
 
@@ -28,6 +27,19 @@ pub(crate) struct RouteTables {
 
 /// A connected or static route, with the reason if it cannot be resolved.
 type ConfiguredRoute = (IpNet, Path, Option<String>);
+
+impl Query for ShowFibRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<FibReply, ApiError> {
+        let filter = FibFilter::try_from(self).map_err(ApiError::invalid)?;
+        read_routes(ctx, move |routes| routes.fib(filter)).await
+    }
+}
+
+impl Query for ShowRibRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<RibReply, ApiError> {
+        read_routes(ctx, |routes| routes.rib(&self.into())).await
+    }
+}
 
 pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
@@ -87,7 +99,7 @@ pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
         .collect()
 }
 
-pub(crate) async fn read_routes<T: Send + 'static>(
+async fn read_routes<T: Send + 'static>(
     ctx: &NodeView,
     read: impl FnOnce(&RouteTables) -> T + Send + 'static,
 ) -> Result<T, ApiError> {

@@ -4,18 +4,26 @@ use std::net::IpAddr;
 
 use config::valid::{OspfVersion, Placement};
 use ha::verdict::RoutingFault;
+use ops::ApiError;
 use proto::ops::{
     Absence, BgpNeighbor, OspfNeighbor, RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
+    ShowRoutingRequest,
 };
 use routing::{Convergence, SweepCause};
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::process::format::millis;
 use crate::routing::{RoutingSnapshot, StackView, SweepRecord};
 
 /// The causes of a stale-route sweep, as shown to operators.
 const CONVERGED: &str = "converged";
 const HOLD_TIME: &str = "hold time";
+
+impl Query for ShowRoutingRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<RoutingReply, ApiError> {
+        Ok(answer_routing(ctx))
+    }
+}
 
 pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
     let view = ctx.routing.cloned();

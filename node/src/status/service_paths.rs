@@ -5,39 +5,42 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::valid::Delivery;
-use proto::ops::{PathProbe, ServicePath, ServicePathsReply};
+use ops::ApiError;
+use proto::ops::{PathProbe, ServicePath, ServicePathsReply, ShowServicePathsRequest};
 use types::{Giid, Name};
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::routing::service_paths::PathStatus;
 
-pub(crate) fn answer_service_paths(ctx: &NodeView) -> ServicePathsReply {
-    let statuses = Arc::clone(&ctx.routing.get().service_paths);
-    let names = interface_names(ctx);
-    let mut paths: Vec<_> = statuses.iter().map(|it| describe(&names, it)).collect();
-    let valid = ctx.valid();
-    for route in valid
-        .router(&ctx.site.router)
-        .iter()
-        .flat_map(|it| &it.service_routes)
-    {
-        let delivery = match route.delivery {
-            Delivery::LearnedRoutes if route.options.nat_target.is_none() => "learned-routes",
-            Delivery::Peers(_) => "peer",
-            Delivery::LearnedRoutes | Delivery::NextHops(_) => continue,
-        };
-        paths.push(ServicePath {
-            service: route.service.to_string(),
-            service_route: route.name.to_string(),
-            delivery: delivery.to_owned(),
-            state: "unmonitored".to_owned(),
-            selected: true,
-            ..ServicePath::default()
-        });
-    }
-    ServicePathsReply {
-        paths,
-        ..ServicePathsReply::default()
+impl Query for ShowServicePathsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ServicePathsReply, ApiError> {
+        let statuses = Arc::clone(&ctx.routing.get().service_paths);
+        let names = interface_names(ctx);
+        let mut paths: Vec<_> = statuses.iter().map(|it| describe(&names, it)).collect();
+        let valid = ctx.valid();
+        for route in valid
+            .router(&ctx.site.router)
+            .iter()
+            .flat_map(|it| &it.service_routes)
+        {
+            let delivery = match route.delivery {
+                Delivery::LearnedRoutes if route.options.nat_target.is_none() => "learned-routes",
+                Delivery::Peers(_) => "peer",
+                Delivery::LearnedRoutes | Delivery::NextHops(_) => continue,
+            };
+            paths.push(ServicePath {
+                service: route.service.to_string(),
+                service_route: route.name.to_string(),
+                delivery: delivery.to_owned(),
+                state: "unmonitored".to_owned(),
+                selected: true,
+                ..ServicePath::default()
+            });
+        }
+        Ok(ServicePathsReply {
+            paths,
+            ..ServicePathsReply::default()
+        })
     }
 }
 

@@ -6,61 +6,61 @@ use std::collections::HashMap;
 use forwarding::{SessionTraffic, Stopped};
 use ops::view::Selection;
 use ops::{ApiError, SessionFilter};
-use proto::ops::{SessionsReply, Stat};
+use proto::ops::{SessionsReply, ShowSessionsRequest, Stat};
 use types::stat::Family;
 use types::{Direction, Giid, Name};
 
-use super::NodeView;
 use super::stats::{count, stats};
+use super::{NodeView, Query};
 use crate::records::traffic::TrafficStats;
 
-pub(crate) async fn answer_sessions(
-    ctx: &NodeView,
-    filter: SessionFilter,
-) -> Result<SessionsReply, ApiError> {
-    let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
-    let mut selection = Selection::new(filter);
-    let listed = ctx
-        .data_plane
-        .sessions()
-        .list(|it| selection.offer(it.record, it.bandwidth_bps));
-    listed.await.map_err(stopped)?;
-    let volumes = ctx.data_plane.sessions().volumes(&selection.ids()).await;
-    let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
-    let volume = |id, direction| {
-        let volumes: &SessionTraffic = volumes.get(&id)?;
-        Some(match direction {
-            Direction::Forward => volumes.forward,
-            Direction::Reverse => volumes.reverse,
-        })
-    };
-    let interfaces = ctx.data_plane.interfaces().list();
-    let name = |giid: Giid| {
-        let found = interfaces.iter().find(|interface| interface.giid == giid);
-        found.map_or_else(
-            || format!("giid {giid}"),
-            |interface| interface.name.to_string(),
-        )
-    };
-    let nodes = ctx.site.nodes().into_iter();
-    let nodes: Vec<_> = nodes
-        .map(|id| (u32::from(id.0), ctx.site.name(id)))
-        .collect();
-    let (ids, now) = (selection.ids(), ctx.clock.now());
-    let mut reply = selection.reply(ctx.clock.unix_millis(), name, volume);
-    for (session, id) in reply.sessions.iter_mut().zip(ids) {
-        let expiry = volumes.get(&id).and_then(|it| it.expiry);
-        session.expires_in_ms =
-            expiry.map(|at| crate::process::format::millis(at.saturating_since(now)));
-        if let Some((_, name)) = nodes.iter().find(|(id, _)| *id == session.owner) {
-            session.owner_name.clone_from(name);
+impl Query for ShowSessionsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<SessionsReply, ApiError> {
+        let filter = SessionFilter::try_from(self).map_err(ApiError::invalid)?;
+        let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
+        let mut selection = Selection::new(filter);
+        let listed = ctx
+            .data_plane
+            .sessions()
+            .list(|it| selection.offer(it.record, it.bandwidth_bps));
+        listed.await.map_err(stopped)?;
+        let volumes = ctx.data_plane.sessions().volumes(&selection.ids()).await;
+        let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
+        let volume = |id, direction| {
+            let volumes: &SessionTraffic = volumes.get(&id)?;
+            Some(match direction {
+                Direction::Forward => volumes.forward,
+                Direction::Reverse => volumes.reverse,
+            })
+        };
+        let interfaces = ctx.data_plane.interfaces().list();
+        let name = |giid: Giid| {
+            let found = interfaces.iter().find(|interface| interface.giid == giid);
+            found.map_or_else(
+                || format!("giid {giid}"),
+                |interface| interface.name.to_string(),
+            )
+        };
+        let nodes = ctx.site.nodes().into_iter();
+        let nodes: Vec<_> = nodes
+            .map(|id| (u32::from(id.0), ctx.site.name(id)))
+            .collect();
+        let (ids, now) = (selection.ids(), ctx.clock.now());
+        let mut reply = selection.reply(ctx.clock.unix_millis(), name, volume);
+        for (session, id) in reply.sessions.iter_mut().zip(ids) {
+            let expiry = volumes.get(&id).and_then(|it| it.expiry);
+            session.expires_in_ms =
+                expiry.map(|at| crate::process::format::millis(at.saturating_since(now)));
+            if let Some((_, name)) = nodes.iter().find(|(id, _)| *id == session.owner) {
+                session.owner_name.clone_from(name);
+            }
+            let state = volumes.get(&id).and_then(|it| it.handshake);
+            if let Some((peer, state)) = session.peer.as_mut().zip(state) {
+                state.as_str().clone_into(&mut peer.state);
+            }
         }
-        let state = volumes.get(&id).and_then(|it| it.handshake);
-        if let Some((peer, state)) = session.peer.as_mut().zip(state) {
-            state.as_str().clone_into(&mut peer.state);
-        }
+        Ok(reply)
     }
-    Ok(reply)
 }
 
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {

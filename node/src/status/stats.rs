@@ -69,6 +69,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
             .concat()
         }
         Family::Links => link_stats(ctx),
+        Family::Replication => stream_stats(ctx),
         Family::SessionSync => replication_stats(ctx),
         Family::Vrrp => answer_vrrp(ctx)
             .virtual_routers
@@ -194,6 +195,19 @@ fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
         ),
     ];
     stats(&[], values)
+}
+
+fn stream_stats(ctx: &NodeView) -> Vec<Stat> {
+    let (now, mut all) = (ctx.clock.now(), Vec::new());
+    for (name, stream) in ctx.replicator.streams().iter() {
+        let values = [
+            ("exchanges", count(stream.exchanges)),
+            ("failures", count(stream.failures)),
+            ("lag", count(millis(stream.lag(now)))),
+        ];
+        all.extend(stats(&[name], values));
+    }
+    all
 }
 
 /// The drop counter of every reason, including zeros: a series that started at its first drop would hide that increase.

@@ -1,9 +1,10 @@
 //! `show processors`, and the metrics of threads and their queues.
 
-use proto::ops::{Processor, ProcessorsReply, Stat};
+use ops::ApiError;
+use proto::ops::{ActorStatus, Processor, ProcessorsReply, ShowProcessorsRequest, Stat};
 
-use super::NodeView;
 use super::stats::stat;
+use super::{NodeView, Query};
 use crate::process::format::{count_to_f64, millis};
 use crate::process::threads::{PROCESSOR_THREAD_PREFIX, QueueStats, ThreadUsage};
 
@@ -14,33 +15,42 @@ const PIPELINE_LABEL: &str = "SessionPipeline";
 /// The SSR-compatible label for first-packet processing.
 const SERVICE_AREA_LABEL: &str = "Service Area";
 
-pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
-    let stats = ctx.thread_stats.get();
-    let processors = ctx.data_plane.status().processors().into_iter();
-    let processors = processors.map(|processor| {
-        let thread = stats.threads.get(processor.thread);
-        Processor {
-            thread: processor.thread.to_owned(),
-            utilization_percent: thread.map(ThreadUsage::utilization),
-            peak_percent: thread.map_or(0.0, |thread| thread.peak),
-            sessions: processor.sessions,
-            packets: processor.packets,
-            forwarded: processor.forwarded,
-            handed_over: processor.handed_over,
-            queue_depth: u64::try_from(processor.queue_depth).unwrap_or(u64::MAX),
-        }
-    });
-    ProcessorsReply {
-        processors: processors.collect(),
-        average_percent: stats.load.average,
-        triggered_for_ms: stats.load.average_alarm.raised_for().map(millis),
-        changes_in_ms: stats
-            .load
-            .average_alarm
-            .ends_at()
-            .map(|at| millis(at.saturating_since(ctx.clock.now()))),
-        alarm_state: stats.load.average_alarm.state().as_str().to_owned(),
-        ..ProcessorsReply::default()
+impl Query for ShowProcessorsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ProcessorsReply, ApiError> {
+        let stats = ctx.thread_stats.get();
+        let processors = ctx.data_plane.status().processors().into_iter();
+        let processors = processors.map(|processor| {
+            let thread = stats.threads.get(processor.thread);
+            Processor {
+                thread: processor.thread.to_owned(),
+                utilization_percent: thread.map(ThreadUsage::utilization),
+                peak_percent: thread.map_or(0.0, |thread| thread.peak),
+                sessions: processor.sessions,
+                packets: processor.packets,
+                forwarded: processor.forwarded,
+                handed_over: processor.handed_over,
+                queue_depth: processor.queue_depth as u64,
+            }
+        });
+        let actors = ctx.actors.health(ctx.clock.now()).into_iter();
+        let actors = actors.map(|actor| ActorStatus {
+            name: actor.name.to_owned(),
+            events: actor.events,
+            stalled_for_ms: actor.stalled_for.map(millis),
+        });
+        Ok(ProcessorsReply {
+            processors: processors.collect(),
+            average_percent: stats.load.average,
+            triggered_for_ms: stats.load.average_alarm.raised_for().map(millis),
+            changes_in_ms: stats
+                .load
+                .average_alarm
+                .ends_at()
+                .map(|at| millis(at.saturating_since(ctx.clock.now()))),
+            alarm_state: stats.load.average_alarm.state().as_str().to_owned(),
+            actors: actors.collect(),
+            ..ProcessorsReply::default()
+        })
     }
 }
 

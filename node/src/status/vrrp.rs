@@ -5,11 +5,18 @@ use std::time::Duration;
 
 use ::vrrp::frame::Invalid;
 use ::vrrp::{Family, MemberStatus, Priority};
-use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
+use ops::ApiError;
+use proto::ops::{InvalidAdverts, ShowVrrpRequest, VirtualRouter, VrrpReply};
 use types::MacAddr;
 
-use super::NodeView;
+use super::{NodeView, Query};
 use crate::process::format::{micros, millis};
+
+impl Query for ShowVrrpRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<VrrpReply, ApiError> {
+        Ok(answer_vrrp(ctx))
+    }
+}
 
 pub(crate) fn answer_vrrp(ctx: &NodeView) -> VrrpReply {
     let status = ctx.roles.statuses();

@@ -16,7 +16,7 @@ use super::collect::routing::routing_measures;
 use super::collect::services::service_measures;
 use super::collect::sessions::{session_measures, thread_measures};
 
-pub(super) use machine::poll_host_metrics;
+pub(super) use machine::HostSampler;
 pub(super) use services::{AlarmCounter, init_rare_series, recovery_outcome};
 
 const ERROR: &str = "error.type";

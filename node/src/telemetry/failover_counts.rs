@@ -19,7 +19,7 @@ use crate::process::format::count_to_f64;
 #[rustfmt::skip]
 const PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
 
-/// What is counted of each takeover that there is a timeline of.
+/// Which measurements of each takeover in the local timelines have been counted.
 #[derive(Debug)]
 pub(super) struct Counted(BTreeMap<(Name, Epoch), Done>);
 
@@ -45,7 +45,7 @@ impl Counted {
         Self(BTreeMap::new())
     }
 
-    pub(super) fn look(&mut self, ctx: &Telemetry) {
+    pub(super) fn update(&mut self, ctx: &Telemetry) {
         let (state, before) = (
             ctx.view.cluster.control.state(),
             std::mem::take(&mut self.0),

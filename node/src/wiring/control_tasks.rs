@@ -11,27 +11,30 @@ use runtime::{Mailbox, MailboxSender, Subsystem, watch};
 
 use super::SharedHandles;
 use crate::api::Api;
-use crate::configuration::reconcile::Reconciler;
+use crate::configuration::confirm::ConfirmationTimer;
+use crate::configuration::reconcile::{Progress, Reconciler};
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{devices, running};
 use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
-use crate::health::{HealthMonitor, HealthSnapshot};
+use crate::health::{HealthMonitor, HealthSnapshot, HealthState};
 use crate::local_services;
 use crate::peer::rpc::PeerClient;
-use crate::process::threads::ThreadStats;
+use crate::process::inputs::Inputs;
+use crate::process::link_events::LinkWatcher;
+use crate::process::threads::{ThreadMonitor, ThreadStats};
 use crate::quorum;
 use crate::quorum::QuorumMonitor;
 use crate::redundancy::drill::DrillRunner;
-use crate::redundancy::link_checks::LinkCheckInputs;
+use crate::redundancy::link_checks::{KnownHosts, LinkCheckInputs};
 use crate::redundancy::placement::PlacementTask;
 use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
-use crate::replication::drift::{Auditor, DriftStatus};
+use crate::replication::drift::{AuditState, Auditor, DriftStatus};
 use crate::replication::install;
 use crate::replication::install::Installer;
-use crate::replication::latency::TraceEvent;
-use crate::replication::sync_state::SyncMonitor;
+use crate::replication::latency::{LatencyTracer, TraceEvent};
+use crate::replication::sync_state::{SyncMonitor, SyncProgress};
 use crate::roles::switchover::Role;
 use crate::status::NodeView;
 use crate::telemetry::Telemetry;
@@ -47,32 +50,23 @@ pub(super) fn start(
     let started_with = Arc::clone(&running.valid);
     let (running_sender, running) = watch::channel(running);
     let (verdict_sender, verdict) = watch::channel(HealthSnapshot::default());
-    let (census_sender, thread_stats) = watch::channel(ThreadStats::default());
+    let links = LinkWatcher::start(parts.clock, subsystem).context("cannot follow link events")?;
     let drift = start_installer(parts, traces, subsystem);
-    let (routing, routing_orders) = super::routing::start(parts, running.clone(), subsystem)?;
+    let (routing, routing_orders) =
+        super::routing::start(parts, running.clone(), links.clone(), subsystem)?;
     let services = watch::Sender::default();
-    let conditions = start_tracking(parts, (&running, &verdict), &routing, &services, subsystem)?;
+    let conditions = start_tracking(
+        parts,
+        (&running, &verdict),
+        &routing,
+        &services,
+        &links,
+        subsystem,
+    );
     let groups = parts.roles.iter();
     let placers = groups.map(|role| start_placement(parts, role, (&running, &verdict), subsystem));
     let placements = placers.collect();
-    let monitor = HealthMonitor {
-        site: parts.site.clone(),
-        clock: parts.clock,
-        cluster: parts.cluster.clone(),
-        data_plane: parts.data_plane.clone(),
-        roles: parts.roles.clone(),
-        running: running.clone(),
-        drift: drift.clone(),
-        routing: routing.clone(),
-        conditions: conditions.clone(),
-        verdict: verdict_sender,
-        thread_stats: census_sender,
-        data_directory: parts.data_directory.clone(),
-        started_with: Arc::clone(&started_with),
-        kernel_addresses: start_devices(parts, &running, subsystem),
-        services: services.subscribe(),
-    };
-    subsystem.spawn("health", monitor.run(subsystem.shutdown()));
+    let kernel_addresses = start_devices(parts, &running, links, subsystem);
     start_sync_monitor(parts, subsystem);
     let dhcp = super::dhcp::start(parts, &running, subsystem);
     start_reconciler(parts, (running_sender, &running), dhcp.leases(), subsystem);
@@ -81,21 +75,23 @@ pub(super) fn start(
         local_services: start_local_services(parts, running.clone(), subsystem)?,
         site: parts.site.clone(),
         clock: parts.clock,
+        actors: subsystem.actors(),
         config_cache: parts.config_cache.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
+        thread_stats: start_thread_monitor(parts, running.clone(), subsystem),
         running,
         started_with,
         verdict,
         drift,
         timelines,
-        thread_stats,
         placements,
         routing,
         conditions,
         records: parts.records.reader(),
-        multicast: Arc::default(),
+        multicast: crate::multicast::Multicast::default(),
+        replicator: super::peer::start_replicator(parts, subsystem),
         record_collectors: watch::Sender::default(),
         address_sets: parts.address_sets.clone(),
         dhcp,
@@ -103,6 +99,7 @@ pub(super) fn start(
         web: ops::web::Web::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
+    start_health(parts, &view, kernel_addresses, verdict_sender, subsystem);
     Ok(start_api(parts, view, routing_orders, subsystem))
 }
 
@@ -113,8 +110,7 @@ fn start_api(
     routing_requests: MailboxSender<crate::routing::RoutingCommand>,
     subsystem: &mut Subsystem,
 ) -> Api {
-    super::multicast::start(parts, &view, subsystem);
-    super::address_sets::start(parts, &view, subsystem);
+    super::peer::start_streams(parts, &view, subsystem);
     Api {
         telemetry: Telemetry::new(view.clone()),
         view,
@@ -132,7 +128,66 @@ fn start_api(
     }
 }
 
-/// Starts the link checks and the thread that polls tracked conditions. Returns the conditions' status.
+fn start_health(
+    parts: &SharedHandles,
+    view: &NodeView,
+    kernel_addresses: watch::Receiver<Vec<String>>,
+    verdict: watch::Sender<HealthSnapshot>,
+    subsystem: &mut Subsystem,
+) {
+    let inputs = role_and_raft_inputs(parts)
+        .with(parts.cluster.control.watch())
+        .with(parts.data_plane.status().address_conflict_changes())
+        .with(view.running.clone())
+        .with(view.drift.clone())
+        .with(view.routing.clone())
+        .with(view.conditions.clone())
+        .with(view.services.subscribe())
+        .with(kernel_addresses.clone());
+    let monitor = HealthMonitor {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        cluster: parts.cluster.clone(),
+        data_plane: parts.data_plane.clone(),
+        roles: parts.roles.clone(),
+        running: view.running.clone(),
+        drift: view.drift.clone(),
+        routing: view.routing.clone(),
+        conditions: view.conditions.clone(),
+        verdict,
+        data_directory: parts.data_directory.clone(),
+        started_with: Arc::clone(&view.started_with),
+        kernel_addresses,
+        services: view.services.subscribe(),
+        inputs,
+        state: HealthState::default(),
+    };
+    subsystem.spawn_actor("health", parts.clock, monitor);
+}
+
+/// Follows the roles, the status of the Raft groups and the member list.
+fn role_and_raft_inputs(parts: &SharedHandles) -> Inputs {
+    let control = &parts.cluster.control;
+    let inputs = Inputs::default().with(parts.roles.changes());
+    inputs
+        .with(control.status_changes())
+        .with(control.members())
+}
+
+fn start_thread_monitor(
+    parts: &SharedHandles,
+    running: watch::Receiver<RunningConfig>,
+    subsystem: &mut Subsystem,
+) -> watch::Receiver<ThreadStats> {
+    let (sender, stats) = watch::channel(ThreadStats::default());
+    let router = parts.site.router.clone();
+    let limits = move || Some(running.get().valid.router(&router)?.monitoring.clone());
+    let monitor = ThreadMonitor::new(parts.clock, parts.data_plane.clone(), limits, sender);
+    subsystem.spawn_actor("thread-stats", parts.clock, monitor);
+    stats
+}
+
+/// Starts the link checks and the tracking of conditions. Returns the conditions' status.
 fn start_tracking(
     parts: &SharedHandles,
     (running, verdict): (
@@ -141,8 +196,9 @@ fn start_tracking(
     ),
     routing: &watch::Receiver<crate::routing::RoutingSnapshot>,
     services: &watch::Sender<ServiceReport>,
+    links: &watch::Receiver<()>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<watch::Receiver<Vec<ConditionStatus>>> {
+) -> watch::Receiver<Vec<ConditionStatus>> {
     start_link_checks(parts, running.clone(), subsystem);
     let (statuses, shown) = watch::channel(Vec::new());
     let tracker = ConditionTracker {
@@ -155,13 +211,19 @@ fn start_tracking(
         routing: routing.clone(),
         services: services.subscribe(),
         statuses,
+        inputs: Inputs::default()
+            .with(parts.roles.changes())
+            .with(running.clone())
+            .with(verdict.clone())
+            .with(routing.clone())
+            .with(services.subscribe())
+            .with(links.clone()),
+        groups: Vec::new(),
+        failing_since: None,
+        recheck_at: None,
     };
-    // Use a dedicated thread, because reading `/proc` entries of other processes may block.
-    let runtime = tokio::runtime::Handle::current();
-    let inspect = move |shutdown| runtime.block_on(tracker.run(shutdown));
-    let started = subsystem.spawn_thread("conditions", inspect);
-    started.context("cannot start the condition tracking thread")?;
-    Ok(shown)
+    subsystem.spawn_actor("conditions", parts.clock, tracker);
+    shown
 }
 
 fn start_local_services(
@@ -186,8 +248,10 @@ fn start_sync_monitor(parts: &SharedHandles, subsystem: &mut Subsystem) {
         state: parts.cluster.state.clone(),
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
+        inputs: role_and_raft_inputs(parts),
+        progress: SyncProgress::default(),
     };
-    subsystem.spawn("coverage", monitor.run(subsystem.shutdown()));
+    subsystem.spawn_actor("sync-state", parts.clock, monitor);
 }
 
 /// Starts the drill runner, and returns its request queue.
@@ -201,8 +265,10 @@ fn start_drills(
         clock: parts.clock,
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
+        jobs,
+        shutdown: subsystem.shutdown(),
     };
-    subsystem.spawn("drill", runner.run(jobs, subsystem.shutdown()));
+    subsystem.spawn_actor("drill", parts.clock, runner);
     orders
 }
 
@@ -210,6 +276,7 @@ fn start_drills(
 fn start_devices(
     parts: &SharedHandles,
     running: &watch::Receiver<RunningConfig>,
+    links: watch::Receiver<()>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Vec<String>> {
     let (sender, kernel_addresses) = watch::channel(Vec::new());
@@ -221,8 +288,10 @@ fn start_devices(
         running: running.clone(),
         grouping: parts.grouping.clone(),
         kernel_addresses: sender,
+        inputs: Inputs::default().with(links).with(running.clone()),
+        schedule: devices::CheckSchedule::default(),
     };
-    subsystem.spawn("devices", devices.run(subsystem.shutdown()));
+    subsystem.spawn_actor("devices", parts.clock, devices);
     kernel_addresses
 }
 
@@ -236,26 +305,27 @@ fn start_reconciler(
     leases: watch::Receiver<dhcp::Leases>,
     subsystem: &mut Subsystem,
 ) {
-    let copy = running::copy::sync_copy(parts.data_directory.clone(), running.clone());
-    subsystem.spawn("running.conf", copy);
+    let copy = running::copy::writer(&parts.data_directory, running.clone());
+    subsystem.spawn_actor("running.conf", parts.clock, copy);
     let follow = Reconciler {
         cache: parts.config_cache.clone(),
         process: parts.process,
         grouping: parts.grouping.clone(),
         site: parts.site.clone(),
-        nodes: Vec::new(),
-        grants_generation: None,
+        committed: parts.cluster.control.watch(),
+        progress: Progress::default(),
         clock: parts.clock,
         control: parts.cluster.control.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: sender,
-        apply_failure: None,
         leases,
         fetched: parts.address_sets.subscribe(),
         shutdown: subsystem.shutdown(),
     };
-    subsystem.spawn("reconcile", follow.run());
+    subsystem.spawn_actor("reconcile", parts.clock, follow);
+    let timer = ConfirmationTimer::new(parts.cluster.control.clone(), parts.clock);
+    subsystem.spawn_actor("confirmation", parts.clock, timer);
 }
 
 fn start_link_checks(
@@ -263,7 +333,9 @@ fn start_link_checks(
     running: watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
 ) {
-    let inputs = LinkCheckInputs {
+    let checks = LinkCheckInputs {
+        inputs: role_and_raft_inputs(parts).with(running.clone()),
+        known: KnownHosts::default(),
         site: parts.site.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),
@@ -272,7 +344,7 @@ fn start_link_checks(
         running,
         unchecked: parts.unchecked_devices.clone(),
     };
-    subsystem.spawn("isolation", inputs.run(subsystem.shutdown()));
+    subsystem.spawn_actor("link-checks", parts.clock, checks);
 }
 
 /// Starts the placement task of `role`, and returns its status.
@@ -296,8 +368,14 @@ fn start_placement(
         running: running.clone(),
         verdict: verdict.clone(),
         view,
+        inputs: Inputs::default()
+            .with(parts.roles.changes())
+            .with(parts.cluster.control.watch())
+            .with(running.clone())
+            .with(verdict.clone()),
+        state: placement::PlacementState::default(),
     };
-    subsystem.spawn("placement", placer.run(subsystem.shutdown()));
+    subsystem.spawn_actor("placement", parts.clock, placer);
     shown
 }
 
@@ -309,14 +387,17 @@ fn start_installer(
 ) -> watch::Receiver<DriftStatus> {
     let (audits, asked) = mailbox(install::AUDIT_QUEUE_CAPACITY);
     let (status, drift) = watch::channel(DriftStatus::default());
-    let programming = Installer {
+    let installer = Installer {
         changes: parts.cluster.state.changes(),
         data_plane: parts.data_plane.clone(),
-        audits: asked,
+        audits: Some(asked),
         traces,
         clock: parts.clock,
+        shutdown: subsystem.shutdown(),
+        tracer: LatencyTracer::default(),
+        resyncs: 0,
     };
-    subsystem.spawn("sessions", programming.run(subsystem.shutdown()));
+    subsystem.spawn_actor("session-install", parts.clock, installer);
     let auditor = Auditor {
         site: parts.site.clone(),
         clock: parts.clock,
@@ -325,8 +406,10 @@ fn start_installer(
         data_plane: parts.data_plane.clone(),
         audits,
         status,
+        shutdown: subsystem.shutdown(),
+        state: AuditState::default(),
     };
-    subsystem.spawn("drift", auditor.run(subsystem.shutdown()));
+    subsystem.spawn_actor("session-audit", parts.clock, auditor);
     drift
 }
 
@@ -338,7 +421,7 @@ fn start_quorum_monitor(
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Option<quorum::QuorumStatus>> {
     let (view, shown) = watch::channel(None);
-    let judge = QuorumMonitor {
+    let monitor = QuorumMonitor {
         clock: parts.clock,
         control: parts.cluster.control.clone(),
         roles: parts.roles.clone(),
@@ -347,8 +430,9 @@ fn start_quorum_monitor(
         policy,
         tie_breakers,
         view,
+        inputs: role_and_raft_inputs(parts),
+        evidence: None,
     };
-    let judging = judge.run(subsystem.shutdown());
-    subsystem.spawn("survivor", judging);
+    subsystem.spawn_actor("quorum", parts.clock, monitor);
     shown
 }

@@ -6,7 +6,6 @@ use types::{Instant, Revision};
 use super::SharedHandles;
 use crate::configuration::running::RunningConfig;
 use crate::dhcp::{Dhcp, LEASE_FILE};
-use crate::peer::rpc::PeerClient;
 
 pub(super) fn start(
     parts: &SharedHandles,
@@ -21,14 +20,10 @@ pub(super) fn start(
         file: parts.data_directory.join(LEASE_FILE),
         is_new: is_first_start || parts.site.peer().is_none(),
     };
-    let peer = PeerClient {
-        site: parts.site.clone(),
-        cluster: parts.cluster.clone(),
-    };
     crate::dhcp::start(
         settings,
-        (parts.data_plane.clone(), peer),
-        running.clone(),
+        (parts.data_plane.clone(), parts.site.clone()),
+        (running.clone(), parts.roles.changes()),
         parts.clock,
         subsystem,
     )

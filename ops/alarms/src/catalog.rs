@@ -120,9 +120,15 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "See 'tandem show routing convergence' for its last output.",
     },
     AlarmDefinition {
+        kind: "task-stalled", category: Category::Process, severity: Severity::Major, hold_times_s: (2, 2),
+        cause: "A task of the node has been handling one event for too long, by default 30 s.",
+        impact: "The function of that task is delayed. The node is not ready, and passes the active role to a ready peer.",
+        next_step: "Check the node's log, disk and CPU load. If the alarm stays, save a support bundle and restart the node.",
+    },
+    AlarmDefinition {
         kind: "dnsmasq-down", category: Category::Process, severity: Severity::Critical, hold_times_s: (2, 1),
         cause: "dnsmasq is missing or keeps failing.",
-        impact: "While this node is active, DHCP or DNS requests get no answer.",
+        impact: "While this node is active, DNS queries get no answer.",
         next_step: "See 'tandem show dhcp' and the node's log. If the program is missing, install dnsmasq-base or correct dnsmasq-program in node.toml.",
     },
     AlarmDefinition {

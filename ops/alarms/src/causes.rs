@@ -25,7 +25,7 @@ const CAUSES: &[(&str, &[&str])] = &[
     ("routing", &["process-exited", "bgp-neighbor-down"]),
     ("standby", &[
         "peer", "interfaces", "dnsmasq-down", "host-link-failed", "host-service-down", "quorum", "groups", "configuration",
-        "replication", "drift", "storage",
+        "replication", "drift", "storage", "task-stalled",
     ]),
 ];
 

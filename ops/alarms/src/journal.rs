@@ -63,17 +63,6 @@ pub struct Entry {
     pub fact: EntryPayload,
 }
 
-impl Entry {
-    /// Removes the structured [`Change`] from the entry, for an older node that cannot decode it.
-    #[must_use]
-    pub fn without_change(mut self) -> Self {
-        if let EntryPayload::Changed(note, _) = self.fact {
-            self.fact = EntryPayload::Noted(note);
-        }
-        self
-    }
-}
-
 /// Identifies an alarm. Reports with equal keys are merged.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct AlarmKey {

@@ -2,10 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use alarms::{Entry, Journal};
+use runtime::files::{self, Readers};
 
 /// The on-disk copy of a [`Journal`].
 #[derive(Debug)]
@@ -64,22 +64,10 @@ fn text<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// Atomically replaces the file at `path` with `bytes`.
+/// Atomically replaces the file at `path` with `bytes`, and creates its directory if needed.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    let beside = path.with_extension("new");
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&beside)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_data());
-    let done = written.and_then(|()| std::fs::rename(&beside, path));
-    if done.is_err() {
-        let _or_overwritten_next_time = std::fs::remove_file(&beside);
-    }
-    done
+    Ok(files::replace(path, bytes, Readers::Owner)?)
 }
 
 #[cfg(test)]

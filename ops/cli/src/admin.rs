@@ -71,12 +71,7 @@ pub async fn run_create_admin(args: AdminArgs) -> ExitCode {
 
 async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     let client = Client::connect(&args.socket, None).await?;
-    let base = client
-        .manage(|mut node| async move {
-            node.show_config_committed(ShowConfigCommittedRequest {})
-                .await
-        })
-        .await?;
+    let base = client.call(ShowConfigCommittedRequest {}).await?;
     let unreadable =
         || cannot("cannot read the node's configuration: use the same build as the node");
     let candidate = config::parse(&base.text).map_err(|_| unreadable())?;
@@ -103,9 +98,7 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     };
     // The first connection may have timed out during the prompt.
     let client = Client::connect(&args.socket, None).await?;
-    let reply = client
-        .change(|mut node| async move { node.commit_config(request).await })
-        .await;
+    let reply = client.call(request).await;
     let reply =
         reply.map_err(|it| it.for_mutating_call(&args.socket, "tandem show config history"))?;
     if reply.outcome != "committed" {

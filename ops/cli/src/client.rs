@@ -7,20 +7,24 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use prost::Message as _;
+use proto::call::{Call, RawCodec};
 use proto::call_metadata::CallMetadata;
-use proto::ops::diagnostics_client::DiagnosticsClient;
-use proto::ops::flows_client::FlowsClient;
-use proto::ops::management_client::ManagementClient;
-use proto::ops::operator_client::OperatorClient;
+use tonic::client::Grpc;
+use tonic::codegen::Bytes;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
-use tonic::{Response, Status};
+use tonic::{Request, Status};
 use types::access::Credentials;
 
 use crate::failure::Failure;
 
-/// Timeout for connecting and for read-only calls. The server's internal timeouts are shorter.
+/// Timeout for connecting and for the `Operator` service's queries. The server's internal timeouts are shorter.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for the other calls, which may need several rounds of consensus.
+const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a reply. Enough for a list of 100,000 sessions, with a margin.
 const MAX_REPLY_BYTES: usize = 128 << 20;
@@ -29,7 +33,7 @@ const MAX_REPLY_BYTES: usize = 128 << 20;
 static LOGIN: OnceLock<Credentials> = OnceLock::new();
 
 /// A gRPC channel that adds the credentials and the target node to the metadata of every call.
-pub(crate) type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
+type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
 
 /// Makes all later calls authenticate as `user`.
 pub(crate) fn log_in(user: String, password: String) {
@@ -51,10 +55,8 @@ pub(crate) fn credentials() -> Credentials {
 }
 
 /// A connection to a node's API socket.
-#[derive(Clone)]
 pub(crate) struct Client<'a> {
     socket: &'a Path,
-    operator: OperatorClient<Channel>,
     channel: Channel,
 }
 
@@ -62,7 +64,7 @@ impl<'a> Client<'a> {
     /// Connects to the node at `socket`. If `node` names its peer, the calls are relayed to the peer.
     pub(crate) async fn connect(socket: &'a Path, node: Option<&str>) -> Result<Self, Failure> {
         let connecting = |cause| Failure::from_connect_error(socket, cause);
-        let stream = with_timeout(socket, proto::socket_path::connect(socket))
+        let stream = with_timeout(socket, TIMEOUT, proto::socket_path::connect(socket))
             .await?
             .map_err(connecting)?;
         // Connect outside tonic to keep the OS error of a failed connection. The channel uses the stream once and
@@ -73,123 +75,50 @@ impl<'a> Client<'a> {
             async move { stream.map_err(io::Error::from) }
         });
         let endpoint = Endpoint::from_static("http://tandem");
-        let channel = with_timeout(socket, endpoint.connect_with_connector(connector)).await?;
+        let channel =
+            with_timeout(socket, TIMEOUT, endpoint.connect_with_connector(connector)).await?;
         let channel = channel.map_err(|error| Failure::connection_lost(socket, &error))?;
         let metadata = CallMetadata {
             credentials: credentials(),
             node: node.map(str::to_owned),
         };
         let channel = Channel::new(channel, metadata);
-        let operator =
-            OperatorClient::new(channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
-        Ok(Self {
-            socket,
-            operator,
-            channel,
-        })
+        Ok(Self { socket, channel })
     }
 
-    /// Makes one read-only call of the `Operator` service and waits for its reply.
-    pub(crate) async fn query<T, F>(
-        self,
-        call: impl FnOnce(OperatorClient<Channel>) -> F,
-    ) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        await_reply(self.socket, TIMEOUT, call(self.operator)).await
+    /// Sends `request` and waits for its reply.
+    pub(crate) async fn call<C: Call>(&self, request: C) -> Result<C::Reply, Failure> {
+        let is_query = C::SPEC.service == "Operator" && !C::SPEC.get.is_empty();
+        let timeout = if is_query { TIMEOUT } else { CONSENSUS_TIMEOUT };
+        let pending = Box::pin(self.send(C::SPEC.path, request.encode_to_vec()));
+        let reply = with_timeout(self.socket, timeout, pending).await?;
+        let decode = |it| C::Reply::decode(it).map_err(|error| Status::internal(error.to_string()));
+        reply
+            .and_then(decode)
+            .map_err(|status| Failure::from_status(self.socket, &status))
     }
 
-    /// Makes one mutating call of the `Operator` service and waits up to `CONSENSUS_TIMEOUT` for its reply.
-    pub(crate) async fn change<T, F>(
-        self,
-        call: impl FnOnce(OperatorClient<Channel>) -> F,
-    ) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let Self {
-            socket, operator, ..
-        } = self;
-        await_reply(socket, CONSENSUS_TIMEOUT, call(operator)).await
-    }
-
-    /// Makes one call of the `Flows` service.
-    pub(crate) async fn flows<T, F>(
-        self,
-        call: impl FnOnce(FlowsClient<Channel>) -> F,
-    ) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        self.call_service(|channel| {
-            call(FlowsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
-        })
-        .await
-    }
-
-    /// Makes one call of the `Diagnostics` service.
-    pub(crate) async fn diagnose<T, F>(
-        &self,
-        call: impl FnOnce(DiagnosticsClient<Channel>) -> F,
-    ) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let node =
-            DiagnosticsClient::new(self.channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
-        await_reply(self.socket, CONSENSUS_TIMEOUT, call(node)).await
-    }
-
-    /// Makes one call of the `Management` service and waits for its reply.
-    pub(crate) async fn manage<T, F>(
-        self,
-        call: impl FnOnce(ManagementClient<Channel>) -> F,
-    ) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        self.call_service(|channel| {
-            call(ManagementClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
-        })
-        .await
-    }
-
-    /// Makes one call of any service on the channel and waits up to `CONSENSUS_TIMEOUT` for its reply.
-    pub(crate) async fn call_service<T, F>(
-        self,
-        call: impl FnOnce(Channel) -> F,
-    ) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        await_reply(self.socket, CONSENSUS_TIMEOUT, call(self.channel)).await
+    async fn send(&self, path: &'static str, request: Vec<u8>) -> Result<Bytes, Status> {
+        let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
+        let ready = client.ready().await;
+        ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
+        let (request, path) = (
+            Request::new(request.into()),
+            PathAndQuery::from_static(path),
+        );
+        Ok(client.unary(request, path, RawCodec).await?.into_inner())
     }
 }
 
-async fn await_reply<T>(
+async fn with_timeout<T>(
     socket: &Path,
-    time_limit: Duration,
-    pending_call: impl Future<Output = Result<Response<T>, Status>>,
+    waited: Duration,
+    waiting: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    let answered = tokio::time::timeout(time_limit, pending_call).await;
-    let answered = answered.map_err(|_| Failure::TimedOut {
-        path: socket.to_owned(),
-        waited: time_limit,
-    })?;
-    answered
-        .map(Response::into_inner)
-        .map_err(|status| Failure::from_status(socket, &status))
-}
-
-/// Timeout for calls that may need several rounds of consensus.
-const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(30);
-
-async fn with_timeout<T>(socket: &Path, waiting: impl Future<Output = T>) -> Result<T, Failure> {
-    tokio::time::timeout(TIMEOUT, waiting)
+    tokio::time::timeout(waited, waiting)
         .await
         .map_err(|_| Failure::TimedOut {
             path: socket.to_owned(),
-            waited: TIMEOUT,
+            waited,
         })
 }

@@ -66,10 +66,8 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             return Ok(done);
         }
         ConfigureCommand::Confirm(_) => {
-            let confirming = client.await?.manage(|mut node| async move {
-                node.confirm_config(ConfirmConfigRequest {}).await
-            });
-            let reply = confirming.await.map_err(|it| {
+            let reply = client.await?.call(ConfirmConfigRequest {}).await;
+            let reply = reply.map_err(|it| {
                 it.for_mutating_call(&options.socket, "tandem show config history")
             })?;
             Page::from_reply(&reply, options.json)?
@@ -79,10 +77,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
                 old: *old,
                 new: *new,
             };
-            let reply = client
-                .await?
-                .manage(|mut node| async move { node.compare_config(request).await })
-                .await?;
+            let reply = client.await?.call(request).await?;
             let access = Box::pin(access_between(&reply, options)).await;
             with_access(
                 Page::from_reply(&reply, options.json)?,
@@ -104,12 +99,7 @@ async fn access_between(
         return Ok(Vec::new());
     }
     let client = Client::connect(&options.socket, options.node.as_deref()).await?;
-    let newest = client
-        .manage(|mut node| async move {
-            node.show_config_committed(ShowConfigCommittedRequest {})
-                .await
-        })
-        .await?;
+    let newest = client.call(ShowConfigCommittedRequest {}).await?;
     let mut request = PreviewConfigRequest {
         base: Some(compared.old),
         ..PreviewConfigRequest::default()
@@ -135,9 +125,7 @@ pub(crate) async fn preview_access(
         .text
         .map(|it| config::storable(it, ClusterVersion::NEWEST));
     let client = Client::connect(&options.socket, options.node.as_deref()).await?;
-    let reply = client
-        .manage(|mut node| async move { node.preview_config(request).await })
-        .await?;
+    let reply = client.call(request).await?;
     let error = reply.problems.iter().find(|it| it.severity == "error");
     match error.filter(|_| reply.access.is_empty()) {
         Some(it) => Err(Failure::CommandFailed(format!(
@@ -245,7 +233,7 @@ pub(crate) async fn send_commit(
     }
     let socket = &how.options.socket;
     let client = Client::connect(socket, how.options.node.as_deref()).await?;
-    let asked = client.change(|mut node| async move { node.commit_config(request).await });
+    let asked = client.call(request);
     let reply = with_progress(Box::pin(asked), "Validating and committing …").await;
     reply.map_err(|failure| {
         if how.dry_run {

@@ -44,9 +44,7 @@ pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Fail
         edits: args.edit.clone(),
     };
     let client = Client::connect(&args.options.socket, args.options.node.as_deref()).await?;
-    let reply = client
-        .flows(|mut node| async move { node.trace(request).await })
-        .await?;
+    let reply = client.call(request).await?;
     Page::from_reply(&reply, args.options.json)
 }
 
@@ -71,9 +69,7 @@ pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Command
     };
     let socket = &args.options.socket;
     let client = Client::connect(socket, args.options.node.as_deref()).await?;
-    let reply = client
-        .flows(|mut node| async move { node.delete_sessions(request).await })
-        .await;
+    let reply = client.call(request).await;
     let reply =
         reply.map_err(|failure| failure.for_mutating_call(socket, "tandem show sessions"))?;
     Ok(CommandResult {

@@ -47,8 +47,7 @@ pub use args::{
 pub use args::{
     CandidateArgs, ClusterRequest, CommitArgs, ConfigArgs, ConfigureCommand, DropsArgs, Event,
     ExplainArgs, ForceQuorumArgs, HaArgs, HaRequest, HaView, MaintenanceArgs, RequestCommand,
-    RequestOptions, Rows, SessionsArgs, ShowCommand, ShowOptions, SwitchoverArgs, ValidateArgs,
-    WhatIf,
+    RequestOptions, Rows, SessionsArgs, ShowOptions, SwitchoverArgs, ValidateArgs, WhatIf,
 };
 pub use args::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
@@ -69,6 +68,6 @@ pub use render::date_line;
 pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
-pub use show::{Page, run_show, show};
+pub use show::{Page, ShowCommand, run_show, show};
 pub use top::{TopArgs, run_top, top_once};
 pub use validate::{BootstrapCheck, PolicyReview, ValidationResult, run_validate, validate};

@@ -2,19 +2,17 @@
 
 use std::process::ExitCode;
 
-use proto::ops::members_client::MembersClient;
+use proto::call::Call;
 use proto::ops::{
     FinalizeUpgradeRequest, InviteRequest, RemoveRequest, ReplaceRequest, RevokeRequest,
     RotateRequest, ShowMembersRequest, ShowUpgradeRequest,
 };
 
-use crate::args::{
-    MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, Rows, TokenArgs, UpgradeCommand,
-};
+use crate::args::{MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, exit_status, print};
-use crate::view::{View, ViewOptions, heading};
+use crate::view::View;
 
 /// A membership request to a running node.
 #[derive(Clone, Debug)]
@@ -58,87 +56,50 @@ pub async fn run_members(action: MembersAction) -> ExitCode {
 }
 
 /// Sends the membership request to the node and returns the output.
-#[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
 pub async fn members(action: &MembersAction) -> Result<Page, Failure> {
-    /// Makes one call and formats its reply. A macro, because each call has its own types.
-    macro_rules! ask {
-        ($call:ident, $request:expr) => {{
-            let socket = &action.options().socket;
-            let client = Client::connect(socket, None).await?;
-            let request = $request;
-            let asked = client.call_service(|channel| async move {
-                MembersClient::new(channel).$call(request).await
-            });
-            let reply = asked.await.map_err(|failure| match action {
-                MembersAction::Status(_) | MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
-                    failure
-                }
-                MembersAction::Upgrade(UpgradeCommand::Finalize(_)) => {
-                    failure.for_mutating_call(socket, "tandem cluster upgrade status")
-                }
-                MembersAction::Token(_)
-                | MembersAction::Revoke(_)
-                | MembersAction::Remove(_)
-                | MembersAction::Replace(_)
-                | MembersAction::Rotate(_) => {
-                    failure.for_mutating_call(socket, "tandem cluster status")
-                }
-            })?;
-            page(&reply, action.options())
-        }};
-    }
     match action {
-        MembersAction::Token(args) => ask!(
-            invite,
-            InviteRequest {
-                kind: args.kind.as_str().to_owned(),
-                life_s: args.life.0.as_secs(),
-            }
-        ),
-        MembersAction::Revoke(args) => ask!(
-            revoke,
-            RevokeRequest {
-                ids: args.ids.clone(),
-            }
-        ),
-        MembersAction::Remove(args) => ask!(
-            remove,
-            RemoveRequest {
-                name: args.name.clone(),
-                force: args.force,
-            }
-        ),
-        MembersAction::Replace(args) => ask!(
-            replace,
-            ReplaceRequest {
+        MembersAction::Token(args) => {
+            let (kind, life_s) = (args.kind.as_str().to_owned(), args.life.0.as_secs());
+            send(action, InviteRequest { kind, life_s }).await
+        }
+        MembersAction::Revoke(args) => {
+            let ids = args.ids.clone();
+            send(action, RevokeRequest { ids }).await
+        }
+        MembersAction::Remove(args) => {
+            let (name, force) = (args.name.clone(), args.force);
+            send(action, RemoveRequest { name, force }).await
+        }
+        MembersAction::Replace(args) => {
+            let request = ReplaceRequest {
                 name: args.name.clone(),
                 life_s: args.life.0.as_secs(),
                 force: args.force,
-            }
-        ),
-        MembersAction::Rotate(_) => ask!(rotate, RotateRequest {}),
-        MembersAction::Status(_) => ask!(show_members, ShowMembersRequest {}),
+            };
+            send(action, request).await
+        }
+        MembersAction::Rotate(_) => send(action, RotateRequest {}).await,
+        MembersAction::Status(_) => send(action, ShowMembersRequest {}).await,
         MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
-            ask!(show_upgrade, ShowUpgradeRequest {})
+            send(action, ShowUpgradeRequest {}).await
         }
         MembersAction::Upgrade(UpgradeCommand::Finalize(_)) => {
-            ask!(finalize_upgrade, FinalizeUpgradeRequest {})
+            send(action, FinalizeUpgradeRequest {}).await
         }
     }
 }
 
-fn page<V: View>(reply: &V, options: &MembersOptions) -> Result<Page, Failure> {
-    let out = if options.json {
-        serde_json::to_string(reply)? + "\n"
-    } else {
-        let view_options = ViewOptions {
-            rows: Rows::All,
-            detailed: false,
-        };
-        format!("{}\n{}", heading(reply.stamp()), reply.body(view_options))
-    };
-    Ok(Page {
-        out,
-        err: String::new(),
-    })
+async fn send<C: Call<Reply: View>>(action: &MembersAction, request: C) -> Result<Page, Failure> {
+    let options = action.options();
+    let client = Client::connect(&options.socket, None).await?;
+    let reply = client.call(request).await.map_err(|failure| {
+        if !C::SPEC.get.is_empty() {
+            failure
+        } else if matches!(action, MembersAction::Upgrade(_)) {
+            failure.for_mutating_call(&options.socket, "tandem cluster upgrade status")
+        } else {
+            failure.for_mutating_call(&options.socket, "tandem cluster status")
+        }
+    })?;
+    Page::from_reply(&reply, options.json)
 }

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use proto::call::Call;
 use proto::ops::{
     AcknowledgeAlarmsRequest, ClearBgpRequest, ClearNeighborsRequest, ClearStatsRequest,
     DrillRequest, DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest,
@@ -18,6 +19,7 @@ use crate::args::{
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, exit_status, print};
+use crate::view::View;
 
 /// Delay before the progress message of a drill is printed. A node that rejects the drill replies sooner.
 const DRILL_PROGRESS_DELAY: Duration = Duration::from_secs(1);
@@ -29,45 +31,24 @@ pub async fn run_request(command: RequestCommand) -> ExitCode {
 }
 
 /// Sends the request to the node and returns the output.
-#[expect(clippy::too_many_lines, reason = "a table with a row for each request")]
 pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
-    /// Makes one call and formats its reply. A macro, because each call has its own types.
-    macro_rules! tell {
-        ($call:ident, $request:expr) => {
-            tell!(change, $call, $request)
-        };
-        ($way:ident, $call:ident, $request:expr) => {{
-            let socket = &command.options().socket;
-            let client = Client::connect(socket, command.options().node.as_deref()).await?;
-            let request = $request;
-            let told = client.$way(|mut node| async move { node.$call(request).await });
-            let reply = told.await.map_err(|failure| {
-                failure.for_mutating_call(socket, verification_command(command))
-            })?;
-            Page::from_reply(&reply, command.options().json)
-        }};
-    }
     match command {
         RequestCommand::Alarms(AlarmsRequest::Acknowledge { ids, comment, .. }) => {
             let (ids, comment) = (ids.clone(), comment.clone());
-            tell!(
-                manage,
-                acknowledge_alarms,
-                AcknowledgeAlarmsRequest { ids, comment }
-            )
+            send(command, AcknowledgeAlarmsRequest { ids, comment }).await
         }
-        RequestCommand::Stats(_) => tell!(manage, clear_stats, ClearStatsRequest {}),
-        RequestCommand::Ha(HaRequest::Switchover(args)) => tell!(
-            switchover,
-            SwitchoverRequest {
+        RequestCommand::Stats(_) => send(command, ClearStatsRequest {}).await,
+        RequestCommand::Ha(HaRequest::Switchover(args)) => {
+            let request = SwitchoverRequest {
                 group: args.group.clone(),
                 dry_run: args.dry_run,
                 force: args.force,
-            }
-        ),
-        RequestCommand::Ha(HaRequest::Maintenance(args)) => tell!(maintain, maintenance(args)),
+            };
+            send(command, request).await
+        }
+        RequestCommand::Ha(HaRequest::Maintenance(args)) => send(command, maintenance(args)).await,
         RequestCommand::Ha(HaRequest::Drill(args)) => {
-            let mut page = pin!(async { tell!(drill, drill(args)) });
+            let mut page = pin!(send(command, drill(args)));
             // A rejection arrives before the delay ends, so it gets no progress message. Cancel safe: the call is
             // pinned, and the timer has no state to lose.
             tokio::select! {
@@ -79,36 +60,42 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
             }
         }
         RequestCommand::Cluster(ClusterRequest::Survive(args)) => {
-            tell!(survive_cluster, SurviveClusterRequest { force: args.force })
+            send(command, SurviveClusterRequest { force: args.force }).await
         }
-        RequestCommand::Routing(RoutingRequest::ClearArp(args)) => tell!(
-            diagnose,
-            clear_neighbors,
-            ClearNeighborsRequest {
+        RequestCommand::Routing(RoutingRequest::ClearArp(args)) => {
+            let request = ClearNeighborsRequest {
                 interface: args.interface.clone(),
-                address: args.ip.clone()
-            }
-        ),
-        RequestCommand::Routing(RoutingRequest::ClearBgp(args)) => tell!(
-            clear_bgp,
-            ClearBgpRequest {
+                address: args.ip.clone(),
+            };
+            send(command, request).await
+        }
+        RequestCommand::Routing(RoutingRequest::ClearBgp(args)) => {
+            let request = ClearBgpRequest {
                 neighbor: args.neighbor.clone(),
-                soft: args.soft
-            }
-        ),
+                soft: args.soft,
+            };
+            send(command, request).await
+        }
         RequestCommand::Routing(RoutingRequest::Restart(_)) => {
-            tell!(restart_routing, RestartRoutingRequest {})
+            send(command, RestartRoutingRequest {}).await
         }
         RequestCommand::Cluster(ClusterRequest::Thaw(_)) => {
-            tell!(thaw_cluster, ThawClusterRequest {})
+            send(command, ThawClusterRequest {}).await
         }
-        RequestCommand::Cluster(ClusterRequest::DropCandidate(args)) => tell!(
-            drop_candidates,
-            DropCandidatesRequest {
-                names: args.names.clone()
-            }
-        ),
+        RequestCommand::Cluster(ClusterRequest::DropCandidate(args)) => {
+            let names = args.names.clone();
+            send(command, DropCandidatesRequest { names }).await
+        }
     }
+}
+
+async fn send(command: &RequestCommand, request: impl Call<Reply: View>) -> Result<Page, Failure> {
+    let options = command.options();
+    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let reply = client.call(request).await;
+    let check = verification_command(command);
+    let reply = reply.map_err(|failure| failure.for_mutating_call(&options.socket, check))?;
+    Page::from_reply(&reply, options.json)
 }
 
 fn maintenance(args: &MaintenanceArgs) -> MaintenanceRequest {

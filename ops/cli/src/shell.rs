@@ -145,9 +145,7 @@ impl Shell {
     /// Opens a shell session with the node at `socket`. Fails if the node does not reply or rejects the credentials.
     pub async fn open(socket: PathBuf) -> Result<Self, Failure> {
         let client = Client::connect(&socket, None).await?;
-        let node = client
-            .query(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
-            .await?;
+        let node = client.call(ShowVersionRequest {}).await?;
         let user = match client::credentials() {
             Credentials::Password(user, _) => user,
             Credentials::Key(_) => "key".to_owned(),

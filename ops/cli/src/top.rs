@@ -141,14 +141,12 @@ async fn run_interactive(args: &TopArgs) -> Result<(), Failure> {
 
 async fn take_sample(args: &TopArgs) -> Result<Sample, Failure> {
     let client = Client::connect(&args.socket, None).await?;
-    let here = Box::pin(sample_node(client.clone())).await?;
+    let here = Box::pin(sample_node(&client)).await?;
     let (ha, mut nodes, mut silent) = (here.ha.clone(), vec![here], None);
     if let Some(peer) = &ha.peer {
         let there = async {
-            Box::pin(sample_node(
-                Client::connect(&args.socket, Some(&peer.name)).await?,
-            ))
-            .await
+            let client = Client::connect(&args.socket, Some(&peer.name)).await?;
+            sample_node(&client).await
         };
         match tokio::time::timeout(PEER_TIMEOUT, Box::pin(there)).await {
             Ok(Ok(there)) => nodes.push(there),
@@ -161,10 +159,8 @@ async fn take_sample(args: &TopArgs) -> Result<Sample, Failure> {
         ..ShowEventsRequest::default()
     };
     let (alarms, events) = tokio::try_join!(
-        client
-            .clone()
-            .manage(|mut node| async move { node.show_alarms(ShowAlarmsRequest::default()).await }),
-        client.manage(|mut node| async move { node.show_events(newest).await }),
+        client.call(ShowAlarmsRequest::default()),
+        client.call(newest),
     )?;
     Ok(Sample {
         nodes,
@@ -175,21 +171,15 @@ async fn take_sample(args: &TopArgs) -> Result<Sample, Failure> {
     })
 }
 
-async fn sample_node(client: Client<'_>) -> Result<NodeSample, Failure> {
+async fn sample_node(client: &Client<'_>) -> Result<NodeSample, Failure> {
     let sessions = ShowStatsRequest {
         words: vec!["aggregate-session/node".to_owned()],
     };
     let (ha, processors, interfaces, sessions) = tokio::try_join!(
-        client
-            .clone()
-            .query(|mut node| async move { node.show_ha(ShowHaRequest {}).await }),
-        client
-            .clone()
-            .query(|mut node| async move { node.show_processors(ShowProcessorsRequest {}).await }),
-        client
-            .clone()
-            .query(|mut node| async move { node.show_interfaces(ShowInterfacesRequest {}).await }),
-        client.query(|mut node| async move { node.show_stats(sessions).await }),
+        client.call(ShowHaRequest {}),
+        client.call(ShowProcessorsRequest {}),
+        client.call(ShowInterfacesRequest {}),
+        client.call(sessions),
     )?;
     Ok(NodeSample {
         ha,

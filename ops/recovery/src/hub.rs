@@ -134,11 +134,11 @@ impl Hub {
             Event::Closed(id, code) => self.remove_connection(id, code),
             Event::Logged(entries) => self.log(entries),
             Event::ChannelState(channel, rows, as_of) => {
-                self.update_channel_state(channel, rows, as_of)
+                self.update_channel_state(channel, rows, as_of);
             }
             Event::BackfillResult(past) => self.finish_backfill(past.as_ref()),
             Event::PrincipalUpdated(id, principal) => {
-                self.update_principal(&id, principal.as_ref())
+                self.update_principal(&id, principal.as_ref());
             }
             Event::Configured(config) => self.configure(config),
             Event::Peer(peer) => self.set_peer_liveness(peer),

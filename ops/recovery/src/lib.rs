@@ -33,7 +33,7 @@ pub use event::{
 pub use feed::{Cursor, Entry, Position, Row, RowEventTypes};
 pub use history::{Backfill, BackfillQuery};
 pub use hub::{Hub, HubStats, RequiredChannels};
-pub use limits::{BufferLimits, Limits, RateLimiter, Replication, network_of};
+pub use limits::{BufferLimits, Limits, Replication, network_of};
 pub use peer_message::{HubReply, PeerRequest};
 pub use request::{Credential, Request};
 

@@ -100,29 +100,7 @@ pub fn network_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// A rate limiter with a two-second burst, stored as a theoretical arrival time (GCRA).
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RateLimiter(Instant);
-
-impl RateLimiter {
-    /// Admits one request at a rate of `per_second`, or returns the time until one would be admitted.
-    pub fn take(&mut self, per_second: u32, now: Instant) -> Result<(), Duration> {
-        let paid = self.0.max(now) + Duration::from_secs(1) / per_second.max(1);
-        let early = paid.saturating_since(now + Duration::from_secs(2));
-        if !early.is_zero() {
-            return Err(early);
-        }
-        self.0 = paid;
-        Ok(())
-    }
-
-    /// Whether the full burst is available, as in a new limiter.
-    pub fn is_full(&self, now: Instant) -> bool {
-        self.0 <= now
-    }
-}
-
-/// A sliding-window rate limiter that allows `MAX_EVENTS` events in `MEASURED_SECONDS` seconds.
+/// A sliding-window rate limiter that allows `MOST` events in any `SECONDS` seconds.
 #[derive(Debug, Default)]
 pub(crate) struct SlidingWindow<const MOST: usize, const SECONDS: u64>(VecDeque<Instant>);
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use tonic::Status;
 
-use super::management::ManagementPort;
+use super::handler::Handlers;
 use super::ports::Node;
 use crate::query::baselines::Baselines;
 
@@ -14,16 +14,20 @@ use crate::query::baselines::Baselines;
 /// is waiting.
 #[derive(Clone)]
 pub struct NodeSlot {
-    node: Arc<OnceLock<Arc<dyn Node>>>,
+    installed: Arc<OnceLock<Installed>>,
     wait_reason: Arc<dyn Fn() -> String + Send + Sync>,
     pub(crate) cleared: Baselines,
 }
 
+pub(crate) struct Installed {
+    pub(crate) node: Arc<dyn Node>,
+    pub(crate) handlers: Handlers,
+}
+
 impl fmt::Debug for NodeSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_taken = self.node.get().is_some();
-        f.debug_struct("Place")
-            .field("is_taken", &is_taken)
+        f.debug_struct("NodeSlot")
+            .field("is_filled", &self.installed.get().is_some())
             .finish_non_exhaustive()
     }
 }
@@ -32,28 +36,22 @@ impl NodeSlot {
     /// Creates an empty slot. `wait_reason` explains why startup is waiting and what an operator can do.
     pub fn empty(wait_reason: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self {
-            node: Arc::default(),
+            installed: Arc::default(),
             wait_reason: Arc::new(wait_reason),
             cleared: Baselines::default(),
         }
     }
 
     /// Installs `node` as the backend for all later calls. Does nothing if the slot is already filled.
-    pub fn fill(&self, node: impl Node) {
-        let _first = self.node.get_or_init(|| Arc::new(node));
+    pub fn fill<N: Node>(&self, node: N) {
+        let node = Arc::new(node);
+        let handlers = N::handlers(&node);
+        let _first = self.installed.set(Installed { node, handlers });
     }
 
-    pub(crate) fn node(&self) -> Result<&dyn Node, Status> {
-        let node = self.node.get();
-        node.map(AsRef::as_ref)
-            .ok_or_else(|| Status::unavailable((self.wait_reason)()))
-    }
-
-    pub(crate) fn management(&self) -> Result<&dyn ManagementPort, Status> {
-        let port = self.node()?.management_port();
-        port.ok_or_else(|| {
-            Status::unimplemented("this process does not provide the management service")
-        })
+    pub(crate) fn get(&self) -> Result<&Installed, Status> {
+        let installed = self.installed.get();
+        installed.ok_or_else(|| Status::unavailable((self.wait_reason)()))
     }
 }
 

@@ -38,7 +38,8 @@ pub struct NameFilter {
 }
 
 impl NameFilter {
-    pub(crate) fn new(wanted: u32, name: Option<String>) -> Self {
+    /// Selects at most `wanted` entries, or all for 0.
+    pub fn new(wanted: u32, name: Option<String>) -> Self {
         Self {
             limit: limit(wanted),
             name,

@@ -7,22 +7,23 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
 use types::access::Caller;
 
-use super::error;
-use super::operator::MAX_REQUEST_BYTES;
-use crate::backend::management::{ManagementPort, Relayed, RelayedReply};
+use super::execute::execute;
+use super::{MAX_REQUEST_BYTES, error};
+use crate::backend::ports::{Node, Relayed, RelayedReply};
+use crate::backend::slot::NodeSlot;
 
 /// Maximum size of a relayed reply, half the limit on messages between members.
-pub(crate) const MAX_REPLY_BYTES: usize = 32 << 20;
+const MAX_REPLY_BYTES: usize = 32 << 20;
 
-pub(crate) async fn forward(
-    port: &dyn ManagementPort,
-    node: String,
+pub(super) async fn forward(
+    local: &dyn Node,
+    peer: String,
     caller: Caller,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let path = request.uri().path().to_owned();
     let body = collect_body(request.into_body(), MAX_REQUEST_BYTES).await?;
-    let reply = port.relay(node, Relayed { caller, path, body }).await;
+    let reply = local.relay(peer, Relayed { caller, path, body }).await;
     let RelayedReply(reply) = reply.map_err(|error| error::status(&error))?;
     let body = reply.map_err(|(code, message)| Status::new(Code::from(code), message))?;
     let mut trailers = HeaderMap::new();
@@ -34,7 +35,33 @@ pub(crate) async fn forward(
         .map_err(|error| Status::internal(error.to_string()))
 }
 
-pub(crate) async fn collect_body(body: Body, max_bytes: usize) -> Result<Vec<u8>, Status> {
+impl Relayed {
+    /// Executes the call locally. The relaying node has already authorized the caller.
+    pub async fn execute(self, slot: &NodeSlot) -> RelayedReply {
+        let reply = async {
+            let request = grpc_request(&self.path, self.body)?;
+            reply_body(execute(slot, self.caller, request).await?).await
+        };
+        let flatten = |status: Status| (status.code().into(), status.message().to_owned());
+        RelayedReply(reply.await.map_err(flatten))
+    }
+}
+
+pub(super) fn grpc_request(path: &str, body: Vec<u8>) -> Result<Request<Body>, Status> {
+    let request = Request::post(path).header("content-type", "application/grpc");
+    let request = request.body(Body::new(Full::from(body)));
+    request.map_err(|error| error::invalid(&error))
+}
+
+/// The body of a successful call's `response`, or the status of a failed one.
+pub(super) async fn reply_body(response: Response<Body>) -> Result<Vec<u8>, Status> {
+    match Status::from_header_map(response.headers()) {
+        Some(status) => Err(status),
+        None => collect_body(response.into_body(), MAX_REPLY_BYTES).await,
+    }
+}
+
+async fn collect_body(body: Body, max_bytes: usize) -> Result<Vec<u8>, Status> {
     let collected = Limited::new(body, max_bytes).collect().await;
     let collected = collected
         .map_err(|error| Status::out_of_range(format!("cannot relay the message: {error}")))?;

@@ -129,6 +129,10 @@ impl ExtraListeners {
         }
     }
 
+    fn has_failed(&self) -> bool {
+        self.0.values().any(Option::is_none)
+    }
+
     /// Accepts a connection on any of the listeners. Cancel safe.
     async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         std::future::poll_fn(|context| {
@@ -153,6 +157,9 @@ pub(super) async fn run(
     let descriptors =
         runtime::resident::raise_descriptor_limit().saturating_sub(RESERVED_DESCRIPTORS);
     let (mut extra, mut configured) = (ExtraListeners::default(), context.settings.clone());
+    configured.mark_changed();
+    let mut retry = tokio::time::interval(super::RETRY_INTERVAL);
+    retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut refresh = tokio::time::interval(CERTIFICATE_CHECK_INTERVAL);
     loop {
         // Cancel safe: no branch consumes anything until it completes.
@@ -161,6 +168,10 @@ pub(super) async fn run(
             accepted = extra.accept() => accepted,
             Ok(()) = configured.changed() => {
                 extra.sync_with(&context.settings().also_listen);
+                continue;
+            }
+            _ = retry.tick(), if extra.has_failed() => {
+                configured.mark_changed();
                 continue;
             }
             Some(_) = connections.join_next() => continue,

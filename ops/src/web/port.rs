@@ -14,6 +14,8 @@ use crate::backend::ports::ReplyFuture;
 pub trait WebPort: Send + Sync + 'static {
     /// The current settings; `None` if the HTTPS API is disabled.
     fn settings(&self) -> Option<Settings>;
+    /// Yields whenever [`Self::settings`] may have changed.
+    fn settings_changes(&self) -> BoxStream<'static, ()>;
     /// Looks up the holder of an API key or login token.
     fn bearer(&self, secret: &str) -> Option<AuthenticatedClient>;
     /// The current state of the credential holder with this `id`; `None` if the credential is no longer valid.

@@ -30,7 +30,7 @@ const LOGINS_PER_SECOND: u32 = 2;
 pub(super) fn router(context: &Arc<Context>) -> Router {
     let state = Arc::new(HttpState::new(context));
     let mut router = Router::new();
-    for route in ROUTES {
+    for route in &*ROUTES {
         if let Ok(method) = MethodFilter::try_from(route.method.clone()) {
             let answer = move |State(state), request| handler::handle(state, route, request);
             router = router.route(&[BASE, route.path].concat(), on(method, answer));

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
-use recovery::{Credential, RateLimiter, network_of};
-use types::Instant;
+use recovery::{Credential, network_of};
 use types::access::{AuthenticatedClient, Caller};
+use types::{Instant, Rate, TokenBucket};
 
 use super::context::Context;
 use super::idempotency::IdempotencyCache;
@@ -25,7 +25,7 @@ pub(super) struct HttpState {
     /// Serializes the delays before pages at large offsets. The number of waiters is bounded by the connection limit.
     pub(super) deep_pages: tokio::sync::Mutex<()>,
     /// The rate limiters, by client address and by whether they limit logins.
-    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), RateLimiter>>,
+    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), TokenBucket>>,
     /// The unused WebSocket tickets, each with its holder's ID and expiry time.
     pub(super) tickets: Mutex<BTreeMap<String, (String, Instant)>>,
 }
@@ -97,7 +97,10 @@ impl HttpState {
         rates
             .entry(key)
             .or_default()
-            .take(per_second, now)
+            .try_take(
+                Rate::per_second(per_second, per_second.saturating_mul(2)),
+                now,
+            )
             .map_err(|wait| {
                 let mut problem = Problem::new(
                     StatusCode::TOO_MANY_REQUESTS,

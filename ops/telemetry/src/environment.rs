@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::Uri;
-use opentelemetry_otlp::{self as otlp, Compression, Protocol};
 use percent_encoding::percent_decode_str;
 
 use crate::{Collector, Endpoint, Options, Signal};
@@ -99,22 +98,14 @@ impl Reader {
         let infix = signal
             .map(|it| format!("{}_", it.as_str().to_uppercase()))
             .unwrap_or_default();
-        let name = |common: &str| common.replace("_OTLP_", &format!("_OTLP_{infix}"));
-        let protocols = [
-            (
-                otlp::OTEL_EXPORTER_OTLP_PROTOCOL_HTTP_PROTOBUF,
-                Protocol::HttpBinary,
-            ),
-            (otlp::OTEL_EXPORTER_OTLP_PROTOCOL_GRPC, Protocol::Grpc),
-        ];
-        let gzip = Compression::Gzip.to_string();
+        let name = |option: &str| format!("OTEL_EXPORTER_OTLP_{infix}{option}");
         let url = self.read(
-            &name(otlp::OTEL_EXPORTER_OTLP_ENDPOINT),
+            &name("ENDPOINT"),
             "an http or https URL without a user name or query",
             url,
         );
         let headers = self.read(
-            &name(otlp::OTEL_EXPORTER_OTLP_HEADERS),
+            &name("HEADERS"),
             "up to 128 name=value pairs, with no header that OTLP itself sets",
             headers,
         );
@@ -130,15 +121,15 @@ impl Reader {
             } else {
                 Endpoint::Base
             }),
-            protocol: self.choice(&name(otlp::OTEL_EXPORTER_OTLP_PROTOCOL), protocols),
-            gzip: self.choice(
-                &name(otlp::OTEL_EXPORTER_OTLP_COMPRESSION),
-                [(gzip.as_str(), true), ("none", false)],
+            is_grpc: self.choice(
+                &name("PROTOCOL"),
+                [("http/protobuf", false), ("grpc", true)],
             ),
-            timeout: self.milliseconds(&name(otlp::OTEL_EXPORTER_OTLP_TIMEOUT), 1, 60_000),
-            ca_file: self.text(&name("OTEL_EXPORTER_OTLP_CERTIFICATE")),
-            certificate_file: self.text(&name("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE")),
-            key_file: self.text(&name("OTEL_EXPORTER_OTLP_CLIENT_KEY")),
+            gzip: self.choice(&name("COMPRESSION"), [("gzip", true), ("none", false)]),
+            timeout: self.milliseconds(&name("TIMEOUT"), 1, 60_000),
+            ca_file: self.text(&name("CERTIFICATE")),
+            certificate_file: self.text(&name("CLIENT_CERTIFICATE")),
+            key_file: self.text(&name("CLIENT_KEY")),
             headers: headers.unwrap_or_default(),
         }
     }

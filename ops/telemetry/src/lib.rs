@@ -29,7 +29,6 @@ pub use exporter::Exporter;
 pub use live::layer;
 pub use measure::{Buckets, Measure, Tally, Value};
 pub use names::{Instrument, InstrumentType, MetricValue};
-pub use opentelemetry_otlp::Protocol;
 pub use options::{Collector, Collectors, Endpoint, Options};
 pub use otlp::{Attribute, Record, Resource, instance_id};
 pub use prometheus::exposition;

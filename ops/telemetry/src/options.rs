@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
-use opentelemetry_otlp::Protocol;
 
 use crate::Signal;
 
@@ -19,8 +18,8 @@ pub struct Options {
     pub is_enabled: Option<bool>,
     /// The collector's URL.
     pub endpoint: Option<Endpoint>,
-    /// HTTP or gRPC.
-    pub protocol: Option<Protocol>,
+    /// Whether to use OTLP/gRPC instead of OTLP/HTTP.
+    pub is_grpc: Option<bool>,
     /// Whether to compress requests.
     pub gzip: Option<bool>,
     /// The time limit of a request.
@@ -84,7 +83,7 @@ impl Options {
         Self {
             is_enabled: self.is_enabled.or(fallback.is_enabled),
             endpoint: self.endpoint.or(fallback.endpoint),
-            protocol: self.protocol.or(fallback.protocol),
+            is_grpc: self.is_grpc.or(fallback.is_grpc),
             gzip: self.gzip.or(fallback.gzip),
             timeout: self.timeout.or(fallback.timeout),
             ca_file: self.ca_file.or(fallback.ca_file),
@@ -96,7 +95,7 @@ impl Options {
 
     /// Applies the defaults. There is no default endpoint.
     pub(crate) fn resolve(self, signal: Signal) -> Option<Collector> {
-        let is_grpc = self.protocol == Some(Protocol::Grpc);
+        let is_grpc = self.is_grpc.unwrap_or(false);
         let url = match self.endpoint.filter(|_| self.is_enabled != Some(false))? {
             Endpoint::Base(url) | Endpoint::Exact(url) if is_grpc => {
                 let service = match signal {

@@ -1,13 +1,12 @@
 //! The sample node's diagnostics: every probe gets one reply, and every file holds "abc".
 
-use ops::{DiagnosticsPort, ReplyFuture};
 use proto::ops::{
     CaptureReply, ClearNeighborsReply, ClearNeighborsRequest, EchoResult, PingReply, PingRequest,
-    ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, SupportBundleReply, TracerouteHop,
-    TracerouteReply, TracerouteRequest,
+    ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, SupportBundleReply,
+    SupportBundleRequest, TracerouteHop, TracerouteReply, TracerouteRequest,
 };
 
-use super::flows::ready;
+use super::Calls;
 
 const FILE_BASE64: &str = "YWJj";
 
@@ -29,56 +28,52 @@ fn answered(destination: String) -> PingReply {
     }
 }
 
-impl DiagnosticsPort for super::SampleNode {
-    fn start_capture(&self, _: StartCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
-        ready(CaptureReply::default())
-    }
+pub(super) fn add(calls: &mut Calls) {
+    calls.on(|_: StartCaptureRequest, _| Ok(CaptureReply::default()));
+    calls.on(|_: ReadCaptureRequest, _| Ok(read_capture()));
+    calls.on(|it: PingRequest, _| Ok(answered(it.destination)));
+    calls.on(|it: ServicePingRequest, _| Ok(answered(it.destination)));
+    calls.on(|it: TracerouteRequest, _| Ok(traceroute(it)));
+    calls.on(|_: ClearNeighborsRequest, _| Ok(clear_neighbors()));
+    calls.on(|_: SupportBundleRequest, _| Ok(support_bundle()));
+}
 
-    fn read_capture(&self, _: ReadCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
-        ready(CaptureReply {
-            data: FILE_BASE64.to_owned(),
-            packets: 2,
-            done: true,
-            ended_by: "count".to_owned(),
-            ..CaptureReply::default()
-        })
+fn read_capture() -> CaptureReply {
+    CaptureReply {
+        data: FILE_BASE64.to_owned(),
+        packets: 2,
+        done: true,
+        ended_by: "count".to_owned(),
+        ..CaptureReply::default()
     }
+}
 
-    fn ping(&self, request: PingRequest) -> ReplyFuture<'_, PingReply> {
-        ready(answered(request.destination))
+fn traceroute(request: TracerouteRequest) -> TracerouteReply {
+    let ping = answered(request.destination);
+    TracerouteReply {
+        source: ping.source,
+        destination: ping.destination,
+        interface: ping.interface,
+        next_hop: ping.next_hop,
+        hops: vec![TracerouteHop {
+            ttl: 1,
+            probes: ping.probes,
+        }],
+        reached: true,
+        ..TracerouteReply::default()
     }
+}
 
-    fn service_ping(&self, request: ServicePingRequest) -> ReplyFuture<'_, PingReply> {
-        ready(answered(request.destination))
+fn clear_neighbors() -> ClearNeighborsReply {
+    ClearNeighborsReply {
+        cleared: 2,
+        ..ClearNeighborsReply::default()
     }
+}
 
-    fn traceroute(&self, request: TracerouteRequest) -> ReplyFuture<'_, TracerouteReply> {
-        let ping = answered(request.destination);
-        ready(TracerouteReply {
-            source: ping.source,
-            destination: ping.destination,
-            interface: ping.interface,
-            next_hop: ping.next_hop,
-            hops: vec![TracerouteHop {
-                ttl: 1,
-                probes: ping.probes,
-            }],
-            reached: true,
-            ..TracerouteReply::default()
-        })
-    }
-
-    fn clear_neighbors(&self, _: ClearNeighborsRequest) -> ReplyFuture<'_, ClearNeighborsReply> {
-        ready(ClearNeighborsReply {
-            cleared: 2,
-            ..ClearNeighborsReply::default()
-        })
-    }
-
-    fn support_bundle(&self) -> ReplyFuture<'_, SupportBundleReply> {
-        ready(SupportBundleReply {
-            data: FILE_BASE64.to_owned(),
-            ..SupportBundleReply::default()
-        })
+fn support_bundle() -> SupportBundleReply {
+    SupportBundleReply {
+        data: FILE_BASE64.to_owned(),
+        ..SupportBundleReply::default()
     }
 }

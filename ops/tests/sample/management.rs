@@ -1,102 +1,87 @@
 //! Sample alarms and history: the provider link failed a minute ago, and node a sends heartbeats but answers
 //! no API calls.
 
-use ops::{
-    ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, ReplyFuture,
-};
+use ops::{ApiError, HistoryQuery};
 use proto::ops::{
-    AcknowledgeAlarmsReply, Alarm, AlarmsReply, CompareConfigReply, ConfigChange,
-    ConfigHistoryReply, ConfigSchemaReply, ConfigVersion, ConfirmConfigReply, Event, EventsReply,
-    Gap, KeptMetric, PreviewConfigReply, PreviewConfigRequest, RetentionReply, RetentionTier,
-    SeriesHistory, StatPoint, StatsHistoryReply,
+    AcknowledgeAlarmsReply, AcknowledgeAlarmsRequest, Alarm, AlarmsReply, CompareConfigReply,
+    CompareConfigRequest, ConfigChange, ConfigHistoryReply, ConfigSchemaReply, ConfigVersion,
+    ConfirmConfigReply, ConfirmConfigRequest, Event, EventsReply, Gap, KeptMetric,
+    PreviewConfigReply, PreviewConfigRequest, QueryStatsRequest, RetentionReply, RetentionTier,
+    SeriesHistory, ShowAlarmsRequest, ShowConfigCommittedRequest, ShowConfigHistoryRequest,
+    ShowConfigSchemaRequest, ShowEventsRequest, ShowRetentionRequest, StatPoint, StatsHistoryReply,
 };
-use types::Revision;
-use types::access::{Caller, Credentials};
 
-use super::{NOW_MS, SampleNode};
+use super::{Calls, NOW_MS};
 
 const MINUTE: u64 = 60_000;
 const DOWN: &str = "interface wan is operationally down";
 
-fn ready<'a, T: Send + 'a>(reply: T) -> ReplyFuture<'a, T> {
-    Box::pin(async { Ok(reply) })
+pub(super) fn add(calls: &mut Calls) {
+    calls.on(|_: ShowConfigHistoryRequest, _| Ok(config_history()));
+    calls.on(|it: CompareConfigRequest, _| Ok(compare(it.old)));
+    calls.on(|_: ShowConfigCommittedRequest, _| super::config(None));
+    calls.on(|it: PreviewConfigRequest, _| Ok(preview(it)));
+    calls.on(|_: ShowConfigSchemaRequest, _| Ok(ConfigSchemaReply::default()));
+    calls.on(|_: ConfirmConfigRequest, _| Ok(confirm()));
+    calls.on(|it: ShowAlarmsRequest, _| Ok(alarms(it.shelved)));
+    calls.on(|it: AcknowledgeAlarmsRequest, _| Ok(acknowledge(it.ids)));
+    calls.on(|it: ShowEventsRequest, _| Ok(events(&it)));
+    calls.on(|it: QueryStatsRequest, _| {
+        HistoryQuery::try_from(it)
+            .map(history)
+            .map_err(ApiError::invalid)
+    });
+    calls.on(|_: ShowRetentionRequest, _| Ok(retention()));
 }
 
-impl ManagementPort for SampleNode {
-    fn authenticate(&self, uid: u32, _: Credentials) -> ReplyFuture<'_, Caller> {
-        ready(Caller::administrator(format!("uid {uid}")))
+fn config_history() -> ConfigHistoryReply {
+    let commit = |revision, comment: &str| ConfigVersion {
+        revision,
+        author: "ann (uid 1000)".into(),
+        at_unix_ms: NOW_MS - (4 - revision) * MINUTE,
+        comment: comment.into(),
+        ..ConfigVersion::default()
+    };
+    let on_trial = ConfigVersion {
+        trial: Some("open".into()),
+        confirm_by_unix_ms: Some(NOW_MS + MINUTE),
+        ..commit(3, "new provider")
+    };
+    ConfigHistoryReply {
+        commits: vec![on_trial, commit(2, "")],
+        ..ConfigHistoryReply::default()
     }
+}
 
-    fn audit(&self, _: &str, _: &str, _: Option<&str>) {}
-
-    fn relay(&self, node: String, _: Relayed) -> ReplyFuture<'_, RelayedReply> {
-        Box::pin(async move {
-            Err(ApiError::Refused {
-                reason: format!("node {node} cannot be asked"),
-            })
-        })
+fn compare(old: Option<u64>) -> CompareConfigReply {
+    let changes = vec![ConfigChange {
+        line: "delete config authority tenant guest".into(),
+        disturbs: "none".into(),
+    }];
+    CompareConfigReply {
+        old: old.unwrap_or(2),
+        new: 3,
+        changes,
+        ..CompareConfigReply::default()
     }
+}
 
-    fn config_history(&self) -> ReplyFuture<'_, ConfigHistoryReply> {
-        let commit = |revision, comment: &str| ConfigVersion {
-            revision,
-            author: "ann (uid 1000)".into(),
-            at_unix_ms: NOW_MS - (4 - revision) * MINUTE,
-            comment: comment.into(),
-            ..ConfigVersion::default()
-        };
-        let on_trial = ConfigVersion {
-            trial: Some("open".into()),
-            confirm_by_unix_ms: Some(NOW_MS + MINUTE),
-            ..commit(3, "new provider")
-        };
-        ready(ConfigHistoryReply {
-            commits: vec![on_trial, commit(2, "")],
-            ..ConfigHistoryReply::default()
-        })
+fn preview(request: PreviewConfigRequest) -> PreviewConfigReply {
+    PreviewConfigReply {
+        text: request.text.unwrap_or_default(),
+        ..PreviewConfigReply::default()
     }
+}
 
-    fn compare(
-        &self,
-        old: Option<Revision>,
-        _: Option<Revision>,
-    ) -> ReplyFuture<'_, CompareConfigReply> {
-        let changes = vec![ConfigChange {
-            line: "delete config authority tenant guest".into(),
-            disturbs: "none".into(),
-        }];
-        ready(CompareConfigReply {
-            old: old.map_or(2, |it| it.0),
-            new: 3,
-            changes,
-            ..CompareConfigReply::default()
-        })
+fn confirm() -> ConfirmConfigReply {
+    ConfirmConfigReply {
+        revision: 3,
+        ..ConfirmConfigReply::default()
     }
+}
 
-    fn committed(&self) -> ReplyFuture<'_, proto::ops::ConfigReply> {
-        ops::Node::config(self, None)
-    }
-
-    fn preview(&self, request: PreviewConfigRequest) -> ReplyFuture<'_, PreviewConfigReply> {
-        ready(PreviewConfigReply {
-            text: request.text.unwrap_or_default(),
-            ..PreviewConfigReply::default()
-        })
-    }
-
-    fn config_schema(&self) -> ConfigSchemaReply {
-        ConfigSchemaReply::default()
-    }
-
-    fn confirm(&self, _: Caller) -> ReplyFuture<'_, ConfirmConfigReply> {
-        ready(ConfirmConfigReply {
-            revision: 3,
-            ..ConfirmConfigReply::default()
-        })
-    }
-
-    fn alarms(&self, shelved: bool, _: Option<String>) -> ReplyFuture<'_, AlarmsReply> {
-        let alarm = Alarm {
+fn alarms(shelved: bool) -> AlarmsReply {
+    let alarm = Alarm {
 caused_by: None,
             id: "a.branch:41".into(),
             at_unix_ms: NOW_MS - MINUTE,
@@ -113,127 +98,117 @@ caused_by: None,
             comment: "the provider knows".into(),
             shelved: shelved.then(|| "shelf works".into()),
         };
-        ready(AlarmsReply {
-            alarms: vec![alarm],
-            shelved: 1,
-            ..AlarmsReply::default()
-        })
+    AlarmsReply {
+        alarms: vec![alarm],
+        shelved: 1,
+        ..AlarmsReply::default()
     }
+}
 
-    fn acknowledge(
-        &self,
-        ids: Vec<String>,
-        _: String,
-        _: String,
-    ) -> ReplyFuture<'_, AcknowledgeAlarmsReply> {
-        ready(AcknowledgeAlarmsReply {
-            ids,
-            ..AcknowledgeAlarmsReply::default()
-        })
+fn acknowledge(ids: Vec<String>) -> AcknowledgeAlarmsReply {
+    AcknowledgeAlarmsReply {
+        ids,
+        ..AcknowledgeAlarmsReply::default()
     }
+}
 
-    fn events(&self, filter: EventFilter) -> ReplyFuture<'_, EventsReply> {
-        let added = Event {
-            sequence: 41,
-            node: "a".into(),
-            at_unix_ms: NOW_MS - MINUTE,
-            topic: "alarm".into(),
-            severity: "critical".into(),
-            message: DOWN.into(),
-            change: Some("add".into()),
-            source: Some("a".into()),
-            category: Some("interface".into()),
-            ..Event::default()
-        };
-        let ordered = Event {
-            sequence: 42,
-            node: "b".into(),
-            at_unix_ms: NOW_MS - 1_000,
-            topic: "audit".into(),
-            severity: "info".into(),
-            by: Some("ann (uid 1000)".into()),
-            message: "Switchover force=true".into(),
-            ..Event::default()
-        };
-        let mut events = vec![added, ordered];
-        events.retain(|it| filter.topic.as_ref().is_none_or(|topic| *topic == it.topic));
-        ready(EventsReply {
-            events,
-            matched: 7,
-            ..EventsReply::default()
-        })
+fn events(filter: &ShowEventsRequest) -> EventsReply {
+    let added = Event {
+        sequence: 41,
+        node: "a".into(),
+        at_unix_ms: NOW_MS - MINUTE,
+        topic: "alarm".into(),
+        severity: "critical".into(),
+        message: DOWN.into(),
+        change: Some("add".into()),
+        source: Some("a".into()),
+        category: Some("interface".into()),
+        ..Event::default()
+    };
+    let ordered = Event {
+        sequence: 42,
+        node: "b".into(),
+        at_unix_ms: NOW_MS - 1_000,
+        topic: "audit".into(),
+        severity: "info".into(),
+        by: Some("ann (uid 1000)".into()),
+        message: "Switchover force=true".into(),
+        ..Event::default()
+    };
+    let mut events = vec![added, ordered];
+    events.retain(|it| filter.topic.as_ref().is_none_or(|topic| *topic == it.topic));
+    EventsReply {
+        events,
+        matched: 7,
+        ..EventsReply::default()
     }
+}
 
-    fn history(&self, query: HistoryQuery) -> ReplyFuture<'_, StatsHistoryReply> {
-        let at = |minute: u64| NOW_MS - (5 - minute) * MINUTE;
-        let point = |minute, max| StatPoint {
-            from_unix_ms: at(minute),
-            to_unix_ms: at(minute + 1),
-            min: 2.0,
-            max,
-            sum: 1_000.0,
-            count: 48,
-            ..StatPoint::default()
-        };
-        let series = SeriesHistory {
-            metric: "cpu usage".into(),
-            node: "a".into(),
-            labels: vec!["highway".into(), "SessionProc-00".into()],
-            unit: "%".into(),
-            whole: Some(point(0, 80.0)),
-            value: query.function.as_ref().map(|_| 71.5),
-            points: vec![
-                point(0, 5.0),
-                point(1, 40.0),
-                point(3, 80.0),
-                point(4, 20.0),
-            ],
-            gaps: vec![Gap {
-                from_unix_ms: at(2),
-                to_unix_ms: at(3),
-            }],
-        };
-        ready(StatsHistoryReply {
-            title: "Process Thread Metrics".into(),
-            labels: vec!["process-name".into(), "thread-name".into()],
-            tier: "short".into(),
-            from_unix_ms: NOW_MS - query.since.as_secs() * 1_000,
-            function: query.function,
-            series: vec![series],
-            ..StatsHistoryReply::default()
-        })
+fn history(query: HistoryQuery) -> StatsHistoryReply {
+    let at = |minute: u64| NOW_MS - (5 - minute) * MINUTE;
+    let point = |minute, max| StatPoint {
+        from_unix_ms: at(minute),
+        to_unix_ms: at(minute + 1),
+        min: 2.0,
+        max,
+        sum: 1_000.0,
+        count: 48,
+        ..StatPoint::default()
+    };
+    let series = SeriesHistory {
+        metric: "cpu usage".into(),
+        node: "a".into(),
+        labels: vec!["highway".into(), "SessionProc-00".into()],
+        unit: "%".into(),
+        whole: Some(point(0, 80.0)),
+        value: query.function.as_ref().map(|_| 71.5),
+        points: vec![
+            point(0, 5.0),
+            point(1, 40.0),
+            point(3, 80.0),
+            point(4, 20.0),
+        ],
+        gaps: vec![Gap {
+            from_unix_ms: at(2),
+            to_unix_ms: at(3),
+        }],
+    };
+    StatsHistoryReply {
+        title: "Process Thread Metrics".into(),
+        labels: vec!["process-name".into(), "thread-name".into()],
+        tier: "short".into(),
+        from_unix_ms: NOW_MS - query.since.as_secs() * 1_000,
+        function: query.function,
+        series: vec![series],
+        ..StatsHistoryReply::default()
     }
+}
 
-    fn reports(&self) -> Vec<proto::ops::Report> {
-        Vec::new()
-    }
-
-    fn retention(&self) -> ReplyFuture<'_, RetentionReply> {
-        let off = RetentionTier {
-            tier: "long".into(),
-            of_node: "a".into(),
-            ..RetentionTier::default()
-        };
-        let short = RetentionTier {
-            tier: "short".into(),
-            interval_ms: Some(5_000),
-            duration_ms: Some(60 * MINUTE),
-            series: 312,
-            disk_bytes: 2_400_000,
-            since_unix_ms: Some(NOW_MS - 60 * MINUTE),
-            ..off.clone()
-        };
-        let kept = KeptMetric {
-            profile: "load".into(),
-            retention: "short".into(),
-            metric: "/stats/system/cpu/usage".into(),
-            description: "For sizing".into(),
-        };
-        ready(RetentionReply {
-            tiers: vec![short, off],
-            kept: vec![kept],
-            series_budget: 20_000,
-            ..RetentionReply::default()
-        })
+fn retention() -> RetentionReply {
+    let off = RetentionTier {
+        tier: "long".into(),
+        of_node: "a".into(),
+        ..RetentionTier::default()
+    };
+    let short = RetentionTier {
+        tier: "short".into(),
+        interval_ms: Some(5_000),
+        duration_ms: Some(60 * MINUTE),
+        series: 312,
+        disk_bytes: 2_400_000,
+        since_unix_ms: Some(NOW_MS - 60 * MINUTE),
+        ..off.clone()
+    };
+    let kept = KeptMetric {
+        profile: "load".into(),
+        retention: "short".into(),
+        metric: "/stats/system/cpu/usage".into(),
+        description: "For sizing".into(),
+    };
+    RetentionReply {
+        tiers: vec![short, off],
+        kept: vec![kept],
+        series_budget: 20_000,
+        ..RetentionReply::default()
     }
 }

@@ -2,6 +2,8 @@
 
 pub mod actor;
 pub mod clock;
+pub mod daemon;
+pub mod files;
 pub mod mailbox;
 pub mod resident;
 pub mod scheduling;

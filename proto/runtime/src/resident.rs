@@ -1,10 +1,42 @@
 //! Keeps memory resident, because a heartbeat delayed by paging causes a failover.
+#![expect(
+    unsafe_code,
+    reason = "mallopt(3), munlock(2) and madvise(2) have no safe form"
+)]
 
+use std::fs::File;
 use std::io;
+use std::ops::Range;
 
 use nix::libc;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
+use object::read::elf::ElfFile64;
+use object::{Endianness, Object as _, ObjectSection as _, ReadCache, SectionKind};
+
+/// The sections of the executable that only the dynamic loader or a panic reads. They are a quarter of its size.
+const COLD_SECTIONS: [&str; 4] = [
+    ".rela.dyn",
+    ".gcc_except_table",
+    ".eh_frame_hdr",
+    ".eh_frame",
+];
+/// A multiple of every page size that Linux uses.
+const MAX_PAGE_BYTES: u64 = 64 << 10;
+
+/// Makes glibc give every large allocation its own mapping, which costs only the pages in use and is returned when freed.
+///
+/// By default glibc raises that threshold whenever such a block is freed. Later ones then come from its arenas, which
+/// cannot shrink while memory is locked, so each arena would keep a copy of every large buffer.
+pub fn configure_allocator() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: both settings only affect where later allocations are placed.
+    unsafe {
+        // Above a batch of session changes, and below sled's mostly unused histograms of 512 KiB.
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 448 << 10);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 4 << 20);
+    }
+}
 
 /// Locks the process's current and future memory into RAM, including code that only a takeover runs. Call it early,
 /// while no other thread is locking memory.
@@ -27,13 +59,49 @@ fn lock() -> io::Result<()> {
     mlockall(MlockAllFlags::MCL_CURRENT)?;
     // Tables and stacks are mapped at their largest, and cost nothing until they are used.
     let when_used = MlockAllFlags::from_bits_retain(libc::MCL_ONFAULT);
-    Ok(mlockall(MlockAllFlags::MCL_FUTURE | when_used)?)
+    mlockall(MlockAllFlags::MCL_FUTURE | when_used)?;
+    for pages in cold_pages().unwrap_or_default() {
+        let (start, length) = (pages.start as *mut libc::c_void, pages.len());
+        // SAFETY: the pages are an unmodified mapping of the executable, so an access reads the same bytes again.
+        unsafe {
+            libc::munlock(start, length);
+            libc::madvise(start, length, libc::MADV_DONTNEED);
+        }
+    }
+    Ok(())
+}
+
+/// The addresses of the whole pages within [`COLD_SECTIONS`]; `None` if the executable cannot be read.
+fn cold_pages() -> Option<Vec<Range<usize>>> {
+    let file = ReadCache::new(File::open("/proc/self/exe").ok()?);
+    let elf = ElfFile64::<Endianness, _>::parse(&file).ok()?;
+    // SAFETY: the call only reads the process's auxiliary vector.
+    let entry = unsafe { libc::getauxval(libc::AT_ENTRY) };
+    let base = entry.checked_sub(elf.entry())?;
+    // If the program was started as an argument of the dynamic loader, the file is that of the loader.
+    let (text, here) = (
+        elf.section_by_name(".text")?,
+        cold_pages as *const () as u64,
+    );
+    if here.checked_sub(base + text.address())? >= text.size() {
+        return None;
+    }
+    let sections = COLD_SECTIONS
+        .iter()
+        .filter_map(|name| elf.section_by_name(name));
+    let read_only = sections.filter(|it| it.kind() != SectionKind::Data);
+    let pages = read_only.filter_map(|section| {
+        let start = base + section.address();
+        let end = (start + section.size()) / MAX_PAGE_BYTES * MAX_PAGE_BYTES;
+        let start = start.next_multiple_of(MAX_PAGE_BYTES);
+        Some(usize::try_from(start).ok()?..usize::try_from(end).ok()?)
+    });
+    Some(pages.filter(|it| !it.is_empty()).collect())
 }
 
 /// Raises the soft limit on open file descriptors to 16,384, or to the hard limit if that is lower. Returns the
 /// resulting limit.
 pub fn raise_descriptor_limit() -> usize {
-    use nix::sys::resource::{Resource, getrlimit, setrlimit};
     /// The default `RLIMIT_NOFILE` of most systems.
     const DEFAULT_NOFILE: u64 = 1_024;
     let (soft, hard) =
@@ -42,4 +110,30 @@ pub fn raise_descriptor_limit() -> usize {
     let wanted = hard.min(16 * DEFAULT_NOFILE).max(soft);
     let most = setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).map_or(soft, |()| wanted);
     usize::try_from(most).unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cold_pages_lie_in_read_only_mappings_and_hold_no_constant() {
+        let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
+        let read_only = maps.lines().filter(|it| it.contains(" r--p ")).map(|line| {
+            let mut bounds = line
+                .split(['-', ' '])
+                .map(|it| usize::from_str_radix(it, 16));
+            bounds.next().unwrap().unwrap()..bounds.next().unwrap().unwrap()
+        });
+        let (read_only, cold): (Vec<_>, _) = (read_only.collect(), cold_pages().unwrap());
+        assert!(!cold.is_empty());
+        for pages in cold {
+            assert!(
+                read_only
+                    .iter()
+                    .any(|it| it.start <= pages.start && pages.end <= it.end)
+            );
+            assert!(!pages.contains(&COLD_SECTIONS[0].as_ptr().addr()));
+        }
+    }
 }

@@ -22,12 +22,14 @@ pub mod net;
 pub mod otlp;
 pub mod peering;
 mod probe;
+mod prober;
 pub mod retention;
 pub mod role;
 pub mod session;
 pub mod session_limits;
 pub mod stat;
 pub mod time;
+mod token_bucket;
 
 pub use cluster_version::ClusterVersion;
 pub use digest::{DIGEST_SHARDS, Digest, ShardDigest, ShardSet};
@@ -43,9 +45,11 @@ pub use neighbor::NeighborRecord;
 pub use net::{EnforcedMss, InterfaceAddress, MacAddr};
 pub use peering::{Peering, SvrRole};
 pub use probe::Probe;
+pub use prober::{ProbeStats, Prober};
 pub use role::{
     EpochGate, ForwardingState, GateCopy, PeerState, SessionSyncState, SwitchoverReason,
 };
 pub use session::{Direction, Hop, IdleTimeouts, SessionChange, SessionRecord, TcpState, Volume};
 pub use session_limits::SessionLimits;
 pub use time::Instant;
+pub use token_bucket::{Rate, TokenBucket};

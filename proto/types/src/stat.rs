@@ -47,6 +47,8 @@ pub enum Family {
     Raft,
     /// HA link metrics: `ha/link`.
     Links,
+    /// Metrics of the state that replicates outside Raft: `ha/replication`.
+    Replication,
     /// Session replication metrics: `session-sync`.
     SessionSync,
     /// VRRP metrics: `vrrp`.
@@ -81,7 +83,7 @@ pub enum Family {
 
 impl Family {
     /// All metric families.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::Threads,
         Self::InternalApplication,
         Self::Sessions,
@@ -98,6 +100,7 @@ impl Family {
         Self::Failovers,
         Self::Raft,
         Self::Links,
+        Self::Replication,
         Self::SessionSync,
         Self::Vrrp,
         Self::Interfaces,
@@ -134,6 +137,7 @@ impl Family {
             Self::Failovers => &redundancy::FAILOVERS,
             Self::Raft => &redundancy::RAFT,
             Self::Links => &redundancy::LINKS,
+            Self::Replication => &redundancy::REPLICATION,
             Self::SessionSync => &redundancy::SESSION_SYNC,
             Self::Vrrp => &redundancy::VRRP,
             Self::Interfaces => &forwarding::INTERFACES,

@@ -32,6 +32,12 @@ pub mod option {
     pub const DOMAIN_SERVER: u8 = 6;
     /// The client's name.
     pub const HOST_NAME: u8 = 12;
+    /// The client's domain.
+    pub const DOMAIN_NAME: u8 = 15;
+    /// Interface MTU.
+    pub const INTERFACE_MTU: u8 = 26;
+    /// The subnet's broadcast address.
+    pub const BROADCAST_ADDRESS: u8 = 28;
     /// Requested IP address.
     pub const REQUESTED_ADDRESS: u8 = 50;
     /// Lease time in seconds.
@@ -42,8 +48,6 @@ pub mod option {
     pub const SERVER_ID: u8 = 54;
     /// Parameter request list.
     pub const PARAMETERS: u8 = 55;
-    /// The longest message that the client accepts.
-    pub const MAX_SIZE: u8 = 57;
     /// T1 in seconds.
     pub const RENEWAL_TIME: u8 = 58;
     /// T2 in seconds.
@@ -52,6 +56,8 @@ pub mod option {
     pub const CLIENT_ID: u8 = 61;
     /// Relay agent information (RFC 3046).
     pub const RELAY_AGENT: u8 = 82;
+    /// Classless static routes (RFC 3442).
+    pub const CLASSLESS_ROUTES: u8 = 121;
 }
 
 /// The DHCP message type.

@@ -150,25 +150,7 @@ impl Codec {
         for _ in 0..count {
             sources.push(reader.address()?);
         }
-        let (penalty, switchover_reason) = match reader.0 {
-            [] => (0, None),
-            [high, low] => {
-                let penalty = u16::from_be_bytes([*high, *low]);
-                (non_zero(penalty, "lost")?, None)
-            }
-            [high, low, switchover_reason] => {
-                let penalty = u16::from_be_bytes([*high, *low]);
-                (penalty, Some(decode_reason(*switchover_reason)?))
-            }
-            [high, low, switchover_reason, extensions @ ..] => {
-                Extensions::parse(extensions).ok_or(DecodeError::Length)?;
-                let switchover_reason = (*switchover_reason != 0)
-                    .then(|| decode_reason(*switchover_reason))
-                    .transpose()?;
-                (u16::from_be_bytes([*high, *low]), switchover_reason)
-            }
-            [_] => return Err(DecodeError::Length),
-        };
+        let (penalty, switchover_reason) = decode_trailer(reader.0)?;
         let state = match state {
             0 => PeerState::Initialize,
             1 => PeerState::Backup,
@@ -199,6 +181,21 @@ impl Codec {
                 sources
             },
         })
+    }
+}
+
+/// Decodes the optional penalty and switchover reason at the end of a heartbeat.
+fn decode_trailer(bytes: &[u8]) -> Result<(u16, Option<SwitchoverReason>), DecodeError> {
+    match *bytes {
+        [] => Ok((0, None)),
+        [_] => Err(DecodeError::Length),
+        [high, low] => Ok((non_zero(u16::from_be_bytes([high, low]), "lost")?, None)),
+        [high, low, code] => Ok((u16::from_be_bytes([high, low]), Some(decode_reason(code)?))),
+        [high, low, code, ref extensions @ ..] => {
+            Extensions::parse(extensions).ok_or(DecodeError::Length)?;
+            let reason = (code != 0).then(|| decode_reason(code)).transpose()?;
+            Ok((u16::from_be_bytes([high, low]), reason))
+        }
     }
 }
 

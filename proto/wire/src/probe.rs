@@ -42,7 +42,7 @@ pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
             build::arp_probe(out, mac, target);
         }
         IpAddr::V6(ip) => {
-            build::duplicate_probe(out, mac, ip, &[&NONCE_PREFIX[..], &ours].concat())
+            build::duplicate_probe(out, mac, ip, &[&NONCE_PREFIX[..], &ours].concat());
         }
     }
 }

@@ -42,6 +42,9 @@ fn send_hello(fixture: &RpcFixture, input: &mut Input<'_>) {
         notice_seen: (flags & 0x10 != 0).then(|| input.number()),
         source: u32::from(from.0),
         protocol: PROTOCOL,
+        allows_quiet: flags & 0x20 != 0,
+        notice_number: u64::from(flags >> 6),
+        notice: vec![flags].into(),
     };
     match input.byte() % 8 {
         0 => greeting.cluster_id = String::from_utf8_lossy(&input.bytes()).into_owned(),

@@ -75,19 +75,15 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
     };
     match fixture.join(request.clone()) {
         Err(failure) => {
-            assert_eq!(
-                fixture.protected_state(),
-                fixture.before,
-                "{failure}: {request:?}"
-            );
+            let after = fixture.protected_state();
+            assert_eq!(after, fixture.before, "{failure}: {request:?}");
             assert!(failure.to_string().len() < 400, "{failure}");
             assert!(!failure.to_string().contains(char::is_control), "{failure}");
             false
         }
         Ok(reply) => {
-            let owner = [&fixture.valid_request, &fixture.redeemed_request]
-                .into_iter()
-                .find(|owner| owner.secret == request.secret);
+            let issued = [&fixture.valid_request, &fixture.redeemed_request];
+            let owner = issued.iter().find(|owner| owner.secret == request.secret);
             let owner = owner.expect("an accepted secret must have been issued");
             assert_eq!(request.public_key, owner.public_key);
             assert_eq!(request.name, WITNESS_NAME);

@@ -98,7 +98,8 @@ impl Authority {
     }
 
     /// The ID of the cluster that this CA belongs to.
-    pub const fn cluster(&self) -> &Label {
+    #[cfg(test)]
+    pub(crate) const fn cluster(&self) -> &Label {
         &self.cluster
     }
 

@@ -7,15 +7,13 @@
 //!   Token: authenticates the cluster to a joining member, and that member to the cluster once
 //! ```
 //!
-//! The crate has no sockets and no clock; callers pass Unix seconds. Only [`files`] accesses the
-//! disk.
+//! The crate has no sockets, files or clock; callers pass Unix seconds.
 
 mod authority;
 pub mod backup;
 mod certificate;
 mod credentials;
 mod digest;
-pub mod files;
 mod handshake;
 mod key;
 mod postdated;

@@ -176,11 +176,6 @@ impl Token {
             _ => Err(TokenError::Content("it names too many addresses")),
         }
     }
-
-    /// Whether the token has expired at `now`, in Unix seconds.
-    pub const fn is_expired(&self, now: u64) -> bool {
-        now >= self.expires_unix_s
-    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,6 @@
 //! The validity period of a certificate (RFC 5280 §4.1.2.5). rustls checks it but does not expose
 //! it.
 
-use std::time::Duration;
-
 use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
@@ -31,11 +29,6 @@ impl Validity {
         self.from <= now && now <= self.until
     }
 
-    /// The remaining lifetime at `now`, or zero if the certificate has expired.
-    pub const fn remaining(self, now: u64) -> Duration {
-        Duration::from_secs(self.until.saturating_sub(now))
-    }
-
     /// Reads the validity of a DER certificate; `None` if it is malformed or has a date before 1970.
     pub(crate) fn read(der: &[u8]) -> Option<Self> {
         // Peers supply certificates, so parse no more than is needed.
@@ -51,6 +44,8 @@ impl Validity {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -98,8 +93,6 @@ mod tests {
             until: 1_300,
         };
         assert_eq!(validity.renew_at(), 1_200);
-        assert_eq!(validity.remaining(1_290), Duration::from_secs(10));
-        assert_eq!(validity.remaining(9_999), Duration::ZERO);
     }
 
     proptest! {

@@ -11,7 +11,11 @@ use crate::plan::GroupTiming;
 /// Builds the openraft configuration of `group` from this member's timers and limits.
 pub(crate) fn raft_config(group: GroupName, local: &LocalState) -> Result<Config, ConfigError> {
     let timing = local.timing.of(group);
-    let log = local.limits.snapshot_interval;
+    let log = match group {
+        GroupName::Control => local.limits.control_snapshot_interval,
+        GroupName::State => u64::MAX,
+    }
+    .min(local.limits.snapshot_interval);
     let GroupTiming {
         heartbeat,
         election_min,

@@ -7,7 +7,6 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use raft_state::Incarnation;
-use runtime::Clock;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 use types::NodeId;
 
@@ -40,7 +39,7 @@ pub(crate) struct RaftInstance<G: Group> {
     /// Whether the store held a log or snapshot at startup. openraft's metrics show that only after a delay, during
     /// which the instance must not appear empty.
     pub(crate) started_with_data: bool,
-    pub(crate) clock: Clock,
+    pub(crate) local: Arc<LocalState>,
     /// Tracks a leader whose log conflicts with locally committed entries.
     pub(crate) log_conflict: Arc<Mutex<LogConflict<Vote<G>>>>,
     pub(crate) commit_stall: Arc<Mutex<CommitStall>>,
@@ -77,6 +76,7 @@ impl<G: Group> RaftInstance<G> {
             clients.witness_order.clone(),
         );
         let config = raft_config(G::NAME, &local).map_err(|error| error.to_string())?;
+        local.quiet.reset(G::NAME);
         let leadership = Leadership::<G>::default();
         let network = Network {
             clients,
@@ -96,7 +96,7 @@ impl<G: Group> RaftInstance<G> {
             generation,
             gate: ProposalGate::default(),
             started_with_data,
-            clock: local.clock,
+            local,
             log_conflict: Arc::default(),
             commit_stall: Arc::default(),
         })
@@ -122,8 +122,8 @@ impl<G: Group> RaftInstance<G> {
         let ids = newest
             .nodes()
             .filter_map(|(id, ())| MemberId::from_u64(*id));
-        let lives = ids.filter(|id| id.node == node).map(|id| id.incarnation);
-        lives.collect()
+        let of_node = ids.filter(|id| id.node == node);
+        of_node.map(|id| id.incarnation).collect()
     }
 
     /// The voters of the committed membership. During a membership change, only those in both configurations.
@@ -277,7 +277,11 @@ impl<G: Group> RaftInstance<G> {
     /// Records that the leader with `vote` sent an entry that conflicts with the committed entry at `index`. Logs an
     /// error once per leader; the caller rejects the message.
     pub(crate) fn record_log_conflict(&self, vote: Vote<G>, index: u64) {
-        if self.log_conflict.lock().record(vote, self.clock.now()) {
+        if self
+            .log_conflict
+            .lock()
+            .record(vote, self.local.clock.now())
+        {
             tracing::error!(group = %G::NAME, index, "{LOG_CONFLICT_MESSAGE}");
         }
     }

@@ -6,6 +6,7 @@ pub(crate) mod health;
 pub(crate) mod instance;
 mod log_conflict;
 pub(crate) mod propose;
+pub(crate) mod quiet;
 pub(crate) mod slot;
 pub(crate) mod status;
 pub(crate) mod voters;

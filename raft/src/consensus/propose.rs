@@ -128,11 +128,7 @@ impl<G: Group> Proposer<G> {
                     let is_known = self
                         .is_outcome_final(conclusion, &running, started + timeout)
                         .await;
-                    return if is_known {
-                        Ok(outcome)
-                    } else {
-                        Err(unanswered)
-                    };
+                    return is_known.then_some(outcome).ok_or(unanswered);
                 }
                 AttemptResult::NotProposed => {}
                 #[cfg(feature = "mutants")]

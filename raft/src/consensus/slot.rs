@@ -51,10 +51,18 @@ impl<G: Group> InstanceSlot<G> {
         self.current.cloned()
     }
 
+    /// Subscribes to the current instance.
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<RaftInstance<G>>> {
+        self.current.subscribe()
+    }
+
     /// Replaces or clears the current instance, and resets the recorded leader contact and commit index.
     pub(crate) fn set(&self, running: Option<RaftInstance<G>>) {
         self.leader_last_seen.store(0, Ordering::Relaxed);
         self.leader_commit.store(0, Ordering::Relaxed);
+        if let Some(previous) = self.running() {
+            previous.local.quiet.reset(G::NAME);
+        }
         self.current.send(running);
     }
 
@@ -112,7 +120,7 @@ impl<G: Group> InstanceSlot<G> {
     }
 
     /// The group's health. It is `Ok` if commits advance and, within `timeout`, a leader was seen or a quorum
-    /// acknowledged this member as the leader.
+    /// acknowledged this member as the leader. A quiet period counts as both.
     pub(crate) fn health(&self, now: Instant, timeout: Duration) -> Health {
         if let Some(reason) = self.stopped() {
             return Health::Stopped(reason);
@@ -123,6 +131,9 @@ impl<G: Group> InstanceSlot<G> {
         if let Some(reason) = running.fatal_error() {
             return Health::Stopped(reason);
         }
+        let is_recent = |at: Instant| now.saturating_since(at) < timeout;
+        let quiet_until = running.local.quiet.period(G::NAME).contact_until;
+        let was_quiet = quiet_until.is_some_and(is_recent);
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
         let (last, applied) = (metrics.last_log_index, metrics.last_applied);
@@ -135,7 +146,7 @@ impl<G: Group> InstanceSlot<G> {
                 .last_quorum_acked
                 .as_ref()
                 .is_some_and(|at| at.elapsed() < timeout);
-            return if (alone || acknowledged) && !stuck {
+            return if (alone || acknowledged || was_quiet) && !stuck {
                 Health::Ok
             } else {
                 Health::NoQuorum
@@ -149,7 +160,7 @@ impl<G: Group> InstanceSlot<G> {
                 .is_persistent(&metrics.vote, now)
         {
             Health::NoQuorum
-        } else if last_seen != 0 && now.saturating_since(Instant::from_nanos(last_seen)) < timeout {
+        } else if was_quiet || last_seen != 0 && is_recent(Instant::from_nanos(last_seen)) {
             Health::Ok
         } else {
             Health::NoQuorum

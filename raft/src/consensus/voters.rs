@@ -56,6 +56,7 @@ pub(crate) async fn admit<G: Group>(
     if stable_voters::<G>(&running.committed_membership()).contains(&id) {
         return GroupJoinReply::Member;
     }
+    running.wake().await;
     // Use the latest membership, committed or not; an older one would undo another change. If an interrupted change
     // left a joint configuration, use its second voter set, which completes that change.
     let membership = running.newest_membership();

@@ -152,6 +152,19 @@ impl Control {
         self.local.unreachable_addresses.send_if_changed(addresses);
     }
 
+    /// Reports whether the HA heartbeats of the other node arrive. Idle groups go quiet only while both nodes report
+    /// `true`, and rely on `false` within [`MAX_DETECTION_TIME`](crate::MAX_DETECTION_TIME) of a failure. A wrong
+    /// report can delay or cause an election, but cannot lose a commit.
+    pub fn set_peer_alive(&self, is_alive: bool) {
+        self.local.quiet.set_peer_alive(is_alive);
+    }
+
+    /// Wakes when the health, leader, membership or a member's reachability changes in either group, and when a status
+    /// message arrives. Log indexes and ages do not wake it.
+    pub fn status_changes(&self) -> watch::Receiver<()> {
+        self.local.status_changes.subscribe()
+    }
+
     /// A message that says why this member has not joined the control group yet, and what an operator can do; `None`
     /// once it has joined.
     pub fn wait_reason(&self) -> Option<String> {
@@ -281,6 +294,11 @@ impl StateGroup {
     pub fn status_message(&self, node: NodeId) -> Option<(Bytes, Instant)> {
         let (notice, at) = self.local.status_messages.last_from(node)?;
         Some((notice.content, at))
+    }
+
+    /// The same channel as [`Control::status_changes`].
+    pub fn status_changes(&self) -> watch::Receiver<()> {
+        self.local.status_changes.subscribe()
     }
 
     /// Subscribes to committed changes, in order. The first item is a snapshot of the whole state.

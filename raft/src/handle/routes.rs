@@ -27,6 +27,11 @@ impl StateGroup {
             .with_state(|state| state.routes().clone())
     }
 
+    /// Wakes when [`Self::routes`] may have changed.
+    pub fn route_changes(&self) -> watch::Receiver<()> {
+        self.hub.route_changes.subscribe()
+    }
+
     /// Keeps the committed routes equal to the latest table in `wanted`, while there is one. Returns when the sender is
     /// dropped, and is cancel safe. A change that is reverted between two log entries is never replicated.
     pub async fn replicate_routes(self, mut wanted: watch::Receiver<Option<Fib>>) {
@@ -41,11 +46,13 @@ impl StateGroup {
             };
             // 101 is coprime to 256, so every starting point is eventually used.
             rotation = rotation.wrapping_add(101);
-            if !self.replicate_route_changes(table, rotation).await
-                && let Ok(Err(_gone)) =
-                    tokio::time::timeout(COMPARE_INTERVAL, wanted.changed()).await
-            {
-                return;
+            if self.replicate_route_changes(table, rotation).await {
+                continue;
+            }
+            // Cancel safe: both only wait.
+            tokio::select! {
+                changed = wanted.changed() => if changed.is_err() { return },
+                () = self.local.quiet.pause(COMPARE_INTERVAL) => {}
             }
         }
     }

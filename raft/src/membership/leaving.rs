@@ -176,6 +176,7 @@ async fn remove_from_group<G: Group>(
         // The member is only a learner, and replacing the voters would not remove it.
         ChangeMembers::RemoveNodes(learners)
     };
+    running.wake().await;
     let change = running.raft.change_membership(change, false);
     match tokio::time::timeout(MEMBERSHIP_CHANGE_TIMEOUT, change).await {
         Ok(Ok(_)) => tracing::info!(group = %G::NAME, %node, "member removed from the Raft group"),

@@ -9,9 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::{Certificate, CredentialsError, Label, MemberKey, Subject, files};
+use identity::{Certificate, CredentialsError, Label, MemberKey, Subject};
 use raft_state::{ControlState, MemberRecord, MembersCommand, MembershipState};
 use runtime::Shutdown;
+use runtime::files;
 use tokio::sync::{mpsc, oneshot};
 use types::MemberKind;
 
@@ -25,7 +26,7 @@ use crate::network::grpc::{GrpcTransport, Tls};
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::RpcFailure;
 
-/// The interval of the membership task's periodic work.
+/// The interval of the membership task's periodic work, unless the groups are quiet.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// An upper bound on the size of a file with a certificate and its key.
 const MAX_CERTIFICATE_FILE_BYTES: usize = 16 << 10;
@@ -92,12 +93,16 @@ impl MembershipTask {
                     // The caller may have stopped waiting.
                     let _caller_gone = reply.send(self.renew().await);
                 }
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = self.control.local.quiet.pause(POLL_INTERVAL) => {}
             }
             let state = self.control.state();
             self.initialize_member_list(&state).await;
             remove_leaving(&self.control, &self.state).await;
             release_removed_port_blocks(&self.control).await;
+            if self.issuer.is_some() && !self.has_member_list(&state) {
+                // This node cannot sign its own certificate yet, and a failed attempt would delay the next one.
+                continue;
+            }
             let validity = self.tls.current().certificate().validity();
             if schedule.is_due(validity, clock.unix_millis() / 1_000, clock.now())
                 && self.subject().is_some()
@@ -189,6 +194,11 @@ impl MembershipTask {
         Err(last)
     }
 
+    fn has_member_list(&self, state: &ControlState) -> bool {
+        let version = self.control.local.roster.current().version();
+        version.is_committed() || !state.members().is_empty()
+    }
+
     /// Commits the initial member list from the plan, if there is none yet: this member with its certificate, and any
     /// others without one. Only the bootstrap node does this, so that there are no competing lists.
     async fn initialize_member_list(&self, state: &ControlState) {
@@ -200,7 +210,7 @@ impl MembershipTask {
             .slot
             .running()
             .is_some_and(|running| running.is_voter());
-        let is_initialized = view.version().is_committed() || !state.members().is_empty();
+        let is_initialized = self.has_member_list(state);
         if self.issuer.is_none() || is_initialized || !is_bootstrap_node || !committed {
             return;
         }

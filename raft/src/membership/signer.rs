@@ -33,7 +33,7 @@ impl Signer {
             timers,
         } = issuing.clone();
         let read = |path: &PathBuf| {
-            identity::files::read(path).map_err(|error| StartError::TlsFile {
+            runtime::files::read(path).map_err(|error| StartError::TlsFile {
                 path: error.path,
                 source: error.source,
             })

@@ -65,7 +65,7 @@ impl Client {
     pub(super) fn record_failure(&self, failure: &RpcFailure) {
         match failure {
             RpcFailure::NotSent(_) if !self.strips_payload => {
-                self.witness_order.record_peer_unreachable()
+                self.witness_order.record_peer_unreachable();
             }
             RpcFailure::NotSent(_)
             | RpcFailure::Refused(_)
@@ -96,10 +96,15 @@ impl Client {
         } else {
             None
         };
+        let form = if rpc.entries.is_empty() && self.local.quiet.period(G::NAME).is_quiet {
+            entry_run::FORM_QUIET
+        } else {
+            entry_run::FORM_PLAIN
+        };
         let request = match run {
             Some(run) => self.request_with_form(Kind::Append, entry_run::FORM_RUN_LENGTH, run),
             // A request that cannot be encoded is sent with an empty payload, which the peer rejects.
-            None => self.request(Kind::Append, encode(&rpc).unwrap_or_default()),
+            None => self.request_with_form(Kind::Append, form, encode(&rpc).unwrap_or_default()),
         };
         (sent, request)
     }

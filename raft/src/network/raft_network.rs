@@ -162,6 +162,10 @@ impl<G: Group> GroupClient<G> {
         let answered = exchange.and_then(|(heartbeat_stream, reply)| {
             Ok((heartbeat_stream, client.append_result(&sent, &reply)?))
         });
+        if !matches!(answered, Ok((_, Ok(_)))) {
+            // The member needs the next heartbeat before its election timeout.
+            client.local.quiet.end(G::NAME);
+        }
         let (heartbeat_stream, result) =
             answered.map_err(|failure| record_append_failure::<G>(client, &failure))?;
         *self.heartbeat_stream.get_mut() = Some(heartbeat_stream);

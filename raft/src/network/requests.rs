@@ -145,7 +145,7 @@ pub(crate) const fn has_control_status(reply: &HelloReply) -> bool {
 
 /// Sends a hello request to every other member, and returns the replies that arrive within `timeout`.
 pub(crate) async fn hello(local: &LocalState, peers: &Peers, timeout: Duration) -> Vec<HelloReply> {
-    send_hellos(local.others(), local, peers, timeout).await
+    send_hellos(local.others(), None, (local, peers), timeout).await
 }
 
 /// This member's earlier incarnations, as reported by other members.
@@ -188,21 +188,36 @@ const WITNESS_REPORTS_REMOVAL_MESSAGE: &str = "the witness reports that this mac
 const IMPLAUSIBLE_GENERATION_MESSAGE: &str =
     "it reports a cluster generation too far ahead of any known here; ignoring it";
 
+/// Builds the hello request for `node`. Only a node gets `message`.
+fn hello_request(
+    local: &LocalState,
+    node: NodeId,
+    message: Option<&StatusMessage>,
+) -> HelloRequest {
+    let is_peer = are_both_nodes(local, node);
+    let message = message.filter(|_| is_peer).cloned().unwrap_or_default();
+    HelloRequest {
+        cluster_id: local.cluster_id.clone(),
+        node: u32::from(node.0),
+        notice_seen: is_peer.then(|| local.status_messages.seen(node)),
+        notice_number: message.number,
+        notice: message.content,
+        source: u32::from(local.member.id.0),
+        protocol: version::PROTOCOL,
+        allows_quiet: local.allows_quiet(),
+    }
+}
+
+/// Sends a hello request to each of `members`, and records and returns the replies that arrive within `timeout`.
 pub(crate) async fn send_hellos(
     members: impl Iterator<Item = NodeId>,
-    local: &LocalState,
-    peers: &Peers,
+    message: Option<&StatusMessage>,
+    (local, peers): (&LocalState, &Peers),
     timeout: Duration,
 ) -> Vec<HelloReply> {
     let requests = members.map(|node| async move {
-        let request = HelloRequest {
-            cluster_id: local.cluster_id.clone(),
-            node: u32::from(node.0),
-            notice_seen: are_both_nodes(local, node).then(|| local.status_messages.seen(node)),
-            source: u32::from(local.member.id.0),
-            protocol: version::PROTOCOL,
-        };
-        let sent_at = local.clock.now();
+        let request = hello_request(local, node, message);
+        let (seen, sent_at) = (request.notice_seen, local.clock.now());
         let reply = match peers.hello(node, request, timeout).await {
             // Ignore a reply in the name of another member or cluster.
             Ok(reply)
@@ -239,20 +254,19 @@ pub(crate) async fn send_hellos(
                 MemberKind::Node => local.record_removal(how.into()),
                 // Removal is permanent, so a witness certificate is not enough authority to report it.
                 MemberKind::Witness => {
-                    local.record_rejection(node, WITNESS_REPORTS_REMOVAL_MESSAGE)
+                    local.record_rejection(node, WITNESS_REPORTS_REMOVAL_MESSAGE);
                 }
             }
             return None;
         }
         local.mark_seen(node);
-        if reply.notice_number != 0 {
+        // A later message may have arrived in a request meanwhile.
+        if seen == Some(local.status_messages.seen(node)) {
             let message = StatusMessage {
                 number: reply.notice_number,
                 content: reply.notice.clone(),
             };
-            local
-                .status_messages
-                .record_received(node, message, local.clock.now());
+            local.record_status_message(node, message);
         }
         local.record_rtt(node, local.clock.now() - sent_at);
         local.record_peer_status(node, &reply);

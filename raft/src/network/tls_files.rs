@@ -52,7 +52,7 @@ pub(crate) fn check(files: &TlsFiles, member_name: &Name) -> Result<(), StartErr
 }
 
 fn read(path: &Path, next: impl Fn() -> String) -> Result<Vec<u8>, StartError> {
-    identity::files::bytes(path).map_err(|error| damaged(path, &error.to_string(), next()))
+    runtime::files::bytes(path).map_err(|error| damaged(path, &error.to_string(), next()))
 }
 
 fn certificates(path: &Path, next: impl Fn() -> String) -> Result<Vec<Certificate>, StartError> {

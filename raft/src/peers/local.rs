@@ -14,12 +14,13 @@ use types::{ClusterVersion, Instant, NodeId};
 
 use super::acknowledged::Acknowledged;
 use super::peer_status::{Participation, PeerStatus};
+use super::quiet::Quiet;
 use super::rejection::Rejections;
 use super::removal::RemovalNotice;
 use super::roster::Roster;
 use super::rpc_handler::RpcHandler;
 use super::stats::StatsByGroup;
-use super::status_message::StatusMessages;
+use super::status_message::{StatusMessage, StatusMessages};
 use super::traces::CommitTraces;
 use crate::error::StartError;
 use crate::group::GroupName;
@@ -70,6 +71,9 @@ pub(crate) struct LocalState {
     last_active: Mutex<BTreeMap<NodeId, Incarnation>>,
     rejections: Mutex<Rejections>,
     pub(crate) status_messages: StatusMessages,
+    /// Signals a change of either group's status, or a new status message.
+    pub(crate) status_changes: watch::Sender<()>,
+    pub(crate) quiet: Quiet,
     /// Passes incoming peer RPCs to the node.
     pub(crate) rpc_handler: RpcHandler,
     /// The incarnation that last used the local store; `None` for a new store.
@@ -134,14 +138,11 @@ impl LocalState {
                 return Err(StartError::DuplicateMember(first.id));
             }
         }
-        let me = members
-            .iter()
-            .find(|member| member.id == plan.local_id)
-            .cloned()
-            .ok_or(StartError::NotAMember(plan.local_id))?;
+        let local = members.iter().find(|member| member.id == plan.local_id);
+        let member = local.ok_or(StartError::NotAMember(plan.local_id))?.clone();
         Ok(Self {
             cluster_id: plan.cluster_id.clone(),
-            member: me,
+            member,
             incarnation,
             last_seen: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
             smoothed_rtt: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
@@ -150,6 +151,8 @@ impl LocalState {
             last_active: Mutex::default(),
             rejections: Mutex::default(),
             status_messages: StatusMessages::default(),
+            status_changes: watch::Sender::default(),
+            quiet: Quiet::new(clock),
             rpc_handler: RpcHandler::default(),
             state_group_healthy: AtomicBool::new(false),
             store_incarnation: None,
@@ -205,6 +208,21 @@ impl LocalState {
     /// Whether this member is a witness, which votes but holds no data.
     pub(crate) fn is_witness(&self) -> bool {
         self.member.kind == MemberKind::Witness
+    }
+
+    /// Whether this member can do with one Raft heartbeat a second. A witness starts no elections, so it needs no
+    /// failure detector.
+    pub(crate) fn allows_quiet(&self) -> bool {
+        self.is_witness() || self.quiet.trusts_detector()
+    }
+
+    /// Stores a status message that has just arrived from `node`, unless it is empty or already known.
+    pub(crate) fn record_status_message(&self, node: NodeId, message: StatusMessage) {
+        if ![0, self.status_messages.seen(node)].contains(&message.number) {
+            self.status_messages
+                .record_received(node, message, self.clock.now());
+            self.status_changes.send(());
+        }
     }
 
     /// The IDs of all other members, in ascending order.

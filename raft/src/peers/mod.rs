@@ -4,6 +4,7 @@ pub(crate) mod acknowledged;
 pub(crate) mod join_stall;
 pub(crate) mod local;
 pub(crate) mod peer_status;
+pub(crate) mod quiet;
 mod rejection;
 pub(crate) mod removal;
 pub(crate) mod roster;

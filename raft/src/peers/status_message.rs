@@ -1,18 +1,23 @@
 //! Opaque status messages that nodes exchange outside Raft, about once a second.
 //!
 //! A message travels in the hello reply, only to nodes and only if it has changed. It needs no
-//! separate connection, timer or request.
+//! separate connection, timer or request. Hellos are rare while the groups are quiet, so a new message
+//! then triggers a hello request and travels in that.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use types::{Instant, NodeId};
 
 /// The latest status message of each member.
 #[derive(Debug, Default)]
 pub(crate) struct StatusMessages {
     own: Mutex<StatusMessage>,
+    /// The last own message, until the next round of hello requests.
+    unsent: Mutex<Option<StatusMessage>>,
+    posted: Notify,
     /// The last message from each other node. Node IDs limit the map to 256 entries.
     others: Mutex<BTreeMap<NodeId, Received>>,
 }
@@ -36,6 +41,21 @@ impl StatusMessages {
         let mut own = self.own.lock();
         own.number += 1;
         own.content = content;
+        *self.unsent.lock() = Some(own.clone());
+        self.posted.notify_waiters();
+    }
+
+    /// Waits until there is a message for [`Self::take_unsent`]. Cancel safe.
+    pub(crate) async fn wait_for_unsent(&self) {
+        let posted = self.posted.notified();
+        if self.unsent.lock().is_none() {
+            posted.await;
+        }
+    }
+
+    /// This member's status message, if it was posted since the last call.
+    pub(crate) fn take_unsent(&self) -> Option<StatusMessage> {
+        self.unsent.lock().take()
     }
 
     /// This member's status message, unless its sequence number is the one that the requester has `seen`. A match with

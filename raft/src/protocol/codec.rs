@@ -37,7 +37,7 @@ pub(crate) fn decode_append<G: Group>(
     message: &Message,
 ) -> Result<AppendEntriesRequest<Types<G>>, RpcFailure> {
     match message.form {
-        entry_run::FORM_PLAIN => decode_request(&message.payload),
+        entry_run::FORM_PLAIN | entry_run::FORM_QUIET => decode_request(&message.payload),
         entry_run::FORM_RUN_LENGTH => {
             entry_run::unpack::<G>(&message.payload).map_err(|error| invalid(error.to_string()))
         }

@@ -13,6 +13,8 @@ use crate::store::{decode, encode};
 pub(crate) const FORM_PLAIN: u32 = 0;
 /// The `form` of a request that encodes only the last log ID and the number of entries.
 pub(crate) const FORM_RUN_LENGTH: u32 = 1;
+/// The `form` of a plain request from the leader of a quiet group. Only members that allow quiet groups receive it.
+pub(crate) const FORM_QUIET: u32 = 2;
 /// The maximum number of entries in one run. A leader sends far fewer per message.
 const MAX_RUN_LENGTH: u32 = 1_024;
 

@@ -42,8 +42,8 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     }
     let held: Vec<_> = local.other_nodes().filter_map(holds).collect();
     if !held.is_empty() {
-        let lineages = held.iter().map(|answer| answer.control_lineage);
-        let newest = lineages.filter_map(ClusterGeneration::from_wire).max();
+        let generations = held.iter().map(|answer| answer.control_lineage);
+        let newest = generations.filter_map(ClusterGeneration::from_wire).max();
         if let Some(earlier) = newest.filter(|newest| local.had_data_beyond(*newest)) {
             return RestoreSource::EarlierGeneration(earlier);
         }

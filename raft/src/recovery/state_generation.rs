@@ -29,7 +29,7 @@ mod due;
 
 use due::{apply_leader_health, is_new_generation_due};
 
-/// The interval at which the state group's health is checked.
+/// The interval at which the state group's health is checked, unless the groups are quiet.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps this member in the state generation that the control group has committed, and starts a new one when needed.
@@ -81,13 +81,13 @@ impl StateGroupSupervisor {
         self.state.local.clock.now()
     }
 
-    /// Waits for a change of the committed control state, at most for `POLL_INTERVAL`. Cancel safe.
+    /// Waits for a change of the committed control state, or until the next check is due. Cancel safe.
     async fn wait_for_control_change(&mut self) {
-        let changed = self.committed.changed();
-        // A timeout is fine, because the caller checks the state anyway. After the control group has stopped, `changed`
-        // fails at once on every call, so sleep to avoid a busy loop.
-        if let Ok(Err(_ended)) = tokio::time::timeout(POLL_INTERVAL, changed).await {
-            tokio::time::sleep(POLL_INTERVAL).await;
+        // `changed` fails once the control group has stopped, which leaves only the pause.
+        tokio::select! {
+            biased;
+            Ok(()) = self.committed.changed() => {}
+            () = self.state.local.quiet.pause(POLL_INTERVAL) => {}
         }
     }
 
@@ -104,11 +104,8 @@ impl StateGroupSupervisor {
         self.state.slot.set(Some(running.clone()));
         if self.is_bootstrap_node(state_generation) {
             let founding = bootstrap_group(&running).await;
-            tracing::info!(
-                generation = state_generation.generation,
-                founding,
-                "state group bootstrapped"
-            );
+            let generation = state_generation.generation;
+            tracing::info!(generation, founding, "state group bootstrapped");
         }
         let mut has_republished = false;
         let mut unhealthy_since = self.now();

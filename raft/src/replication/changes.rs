@@ -160,6 +160,7 @@ pub(crate) struct ChangeHub {
     // Locked for microseconds per applied entry, and once per subscription.
     consumers: Mutex<Vec<Consumer>>,
     checksums: Mutex<ChecksumHistory>,
+    pub(crate) route_changes: runtime::watch::Sender<()>,
     applied: Arc<AppliedState<MemoryGroup>>,
 }
 
@@ -184,6 +185,7 @@ impl ChangeHub {
             clock,
             consumers: Mutex::default(),
             checksums: Mutex::default(),
+            route_changes: runtime::watch::Sender::default(),
             applied: Arc::default(),
         }
     }
@@ -225,6 +227,9 @@ impl Observer<MemoryGroup> for ChangeHub {
         outcome: &StateOutcome,
     ) {
         self.checksums.lock().push(index, state.checksum());
+        if matches!(command, StateCommand::Routes(_)) {
+            self.route_changes.send(());
+        }
         let (StateCommand::Batch(batch), StateOutcome::Applied { stale }) = (command, outcome)
         else {
             return;
@@ -247,6 +252,7 @@ impl Observer<MemoryGroup> for ChangeHub {
     fn replaced(&self, _index: u64, _state: &ClusterState) {
         // The new state may belong to another generation, whose log indexes restart.
         *self.checksums.lock() = ChecksumHistory::default();
+        self.route_changes.send(());
         self.consumers.lock().iter().for_each(Consumer::fall_behind);
     }
 }

@@ -21,13 +21,13 @@ pub(super) fn members_for(local: &LocalState, asker: &Member) -> Vec<u8> {
     encode(&(generation, index, view.list().stripped())).unwrap_or_default()
 }
 
-/// On a witness in `lineage`, adopts the list in `answer` if it is newer and has an unknown node or address.
+/// On a witness in `cluster_generation`, adopts the list in `answer` if it is newer and has an unknown node or address.
 pub(super) fn learn_members(
     local: &LocalState,
     cluster_generation: Option<ClusterGeneration>,
     answer: &HelloReply,
 ) {
-    // Log positions of different lineages cannot be compared.
+    // Log positions of different cluster generations cannot be compared.
     if !local.is_witness()
         || cluster_generation.is_some_and(|own| own.to_wire() != answer.control_lineage)
     {

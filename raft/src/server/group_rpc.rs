@@ -24,6 +24,7 @@ use crate::group::{Group, GroupName, MemberId, Types};
 use crate::peers::traces;
 use crate::protocol::checksum;
 use crate::protocol::codec::{broken, decode_append, decode_request, invalid, refused, reply};
+use crate::protocol::entry_run::FORM_QUIET;
 use crate::protocol::messages::{AppendReply, VoteRequest};
 use crate::protocol::snapshot_buffer::SnapshotHeader;
 use crate::protocol::transport::{Replies, RpcFailure};
@@ -133,6 +134,7 @@ impl Server {
                 "this member has not yet verified that its store is current",
             ));
         }
+        running.wake().await;
         let request: VoteRequest = decode_request(&message.payload)?;
         let validated = running.raft.with_raft_state(move |state| {
             validator
@@ -222,9 +224,18 @@ impl Server {
             self.local.traces.insert(key, context);
         }
         let span = self.span::<G>(message, source);
+        let is_quiet = message.form == FORM_QUIET && self.local.allows_quiet();
+        let vote = entries.vote;
         let pending_reply = self
             .dispatch_append(slot, &running, self.validator_for(source), entries)
             .await?;
+        if running.is_current_leader_vote(&vote) {
+            if is_quiet {
+                self.local.quiet.extend(G::NAME);
+            } else {
+                self.local.quiet.end(G::NAME);
+            }
+        }
         Ok(if span.is_disabled() {
             pending_reply
         } else {

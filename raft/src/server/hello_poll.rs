@@ -12,9 +12,9 @@ use crate::network::requests::{HELLO_INTERVAL, are_both_nodes, has_control_statu
 use crate::peers::local::LocalState;
 use crate::protocol::transport::Peers;
 
-/// The hello interval to or from a witness while its reply is unchanged. An operator sees an unreachable witness within
-/// three seconds.
-const WITNESS_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
+/// The hello interval while both groups are quiet, and to or from a witness while its reply is unchanged. An operator
+/// sees an unreachable witness within three seconds.
+const SLOW_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
 
 /// Polls all other members with hello requests, and publishes the latest replies for the control group's supervisor.
 /// This keeps connections open for elections, and shows operators which members are unreachable. It also expires
@@ -29,9 +29,14 @@ pub(crate) async fn poll_members(
     loop {
         let now = local.clock.now();
         server.local.snapshot_buffers.sweep(now);
-        let due = |node: &NodeId| known.get(node).is_none_or(|known| known.is_due(now));
+        let peer_lost = local.quiet.next_peer_loss();
+        // Quiet members are polled together, so that their `last_seen_ago` values stay comparable.
+        let is_idle = local.quiet.is_idle();
+        let due = |node: &NodeId| is_idle || known.get(node).is_none_or(|known| now >= known.due);
         let due: BTreeSet<_> = local.others().filter(due).collect();
-        let replies = send_hellos(due.iter().copied(), local, &peers, HELLO_INTERVAL).await;
+        let message = local.status_messages.take_unsent().filter(|_| is_idle);
+        let members = due.iter().copied();
+        let replies = send_hellos(members, message.as_ref(), (local, &peers), HELLO_INTERVAL).await;
         let cluster_generation = server.generation_status.get().cluster_generation;
         for reply in &replies {
             discovery::learn_members(local, cluster_generation, reply);
@@ -51,7 +56,23 @@ pub(crate) async fn poll_members(
             }
         }
         latest_replies.send(known.values().map(|known| known.reply.clone()).collect());
-        tokio::time::sleep(HELLO_INTERVAL).await;
+        // Cancel safe: both only wait. The leader may not have seen the failure, and must learn of it at once.
+        tokio::select! {
+            biased;
+            () = peer_lost => {}
+            () = pause(local) => {}
+        }
+    }
+}
+
+/// Waits until the next round of hello requests is due. Cancel safe.
+async fn pause(local: &LocalState) {
+    tokio::time::sleep(HELLO_INTERVAL).await;
+    let longer = SLOW_HELLO_INTERVAL.saturating_sub(HELLO_INTERVAL);
+    tokio::select! {
+        biased;
+        () = local.quiet.wait_while_idle(longer) => {}
+        () = local.status_messages.wait_for_unsent() => {}
     }
 }
 
@@ -77,7 +98,7 @@ impl PolledMember {
         let settled = same && has_control_status(reply) && reply.generation != 0;
         let now = local.clock.now();
         let delay = if settled && !are_both_nodes(local, node) {
-            WITNESS_HELLO_INTERVAL
+            SLOW_HELLO_INTERVAL
         } else {
             Duration::ZERO
         };
@@ -85,9 +106,5 @@ impl PolledMember {
             reply: reply.clone(),
             due: now + delay,
         }
-    }
-
-    fn is_due(&self, now: Instant) -> bool {
-        now >= self.due
     }
 }

@@ -32,9 +32,10 @@ use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::InstanceSlot;
 use crate::group::{ControlGroup, Group, GroupName, LogId, MemberId, MemoryGroup};
-use crate::network::requests::HELLO_INTERVAL;
+use crate::network::requests::{HELLO_INTERVAL, are_both_nodes};
 use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
+use crate::peers::status_message::StatusMessage;
 use crate::plan::{Member, MemberKind};
 use crate::protocol::codec::{invalid, refused};
 use crate::protocol::transport::{Replies, RpcFailure};
@@ -189,21 +190,11 @@ impl Server {
 
     /// Handles a hello request, and returns this member's status.
     pub fn hello(&self, request: &HelloRequest) -> Result<HelloReply, RpcFailure> {
-        if request.cluster_id != self.local.cluster_id {
-            return Err(refused("the request is for another cluster"));
-        }
-        if request.node != u32::from(self.local.member.id.0) {
-            return Err(refused(format!("this is node {}", self.local.member.id)));
-        }
-        self.local
-            .check_protocol(request.protocol)
-            .map_err(|old| refused(old.to_string()))?;
-        let requester = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
+        let requester = self.accept_hello(request)?;
         let timeout = self.local.timing.state.election_max * 2;
         let (control, state) = (self.control.running(), self.state.running());
-        let seen = request.notice_seen;
-        let status_message = seen.and_then(|seen| self.local.status_messages.unseen(seen));
-        let status_message = status_message.unwrap_or_default();
+        let unseen = |seen| self.local.status_messages.unseen(seen);
+        let status_message = request.notice_seen.and_then(unseen).unwrap_or_default();
         let generation_status = self.generation_status.get();
         let rank = generation_status.rank.as_ref();
         let state_voter = state.as_ref().is_some_and(RaftInstance::is_voter);
@@ -257,6 +248,30 @@ impl Server {
             unix_s: self.local.clock.unix_millis() / 1_000,
             ..self.progress_and_members(&requester, is_initialized)
         })
+    }
+
+    /// Validates a hello request, records what it says about its sender, and returns that member.
+    fn accept_hello(&self, request: &HelloRequest) -> Result<Member, RpcFailure> {
+        let local = &self.local;
+        if request.cluster_id != local.cluster_id {
+            return Err(refused("the request is for another cluster"));
+        }
+        if request.node != u32::from(local.member.id.0) {
+            return Err(refused(format!("this is node {}", local.member.id)));
+        }
+        local
+            .check_protocol(request.protocol)
+            .map_err(|old| refused(old.to_string()))?;
+        let member = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
+        local.quiet.set_allowed_by(member.id, request.allows_quiet);
+        if are_both_nodes(local, member.id) {
+            let message = StatusMessage {
+                number: request.notice_number,
+                content: request.notice.clone(),
+            };
+            local.record_status_message(member.id, message);
+        }
+        Ok(member)
     }
 
     /// The fields of a hello reply that help a member to join.
@@ -359,8 +374,8 @@ impl Server {
     }
 }
 
-fn newest(lives: impl Iterator<Item = Incarnation>) -> u32 {
-    lives.max().map_or(0, |incarnation| incarnation.0)
+fn newest(incarnations: impl Iterator<Item = Incarnation>) -> u32 {
+    incarnations.max().map_or(0, |incarnation| incarnation.0)
 }
 
 /// Waits for the supervisor's reply to a yield request, but no longer than the requester does. Between two cluster

@@ -1,11 +1,13 @@
 //! Assembles the tasks of both groups on a given transport and store.
 //!
 //! ```text
-//!     hello polling  tracks the other members
-//!     lineages       supervises the control group
-//!     generations    supervises the state group
-//!     proposals      proposes the node's ControlCommands
-//!     publisher      proposes the node's session changes in batches
+//!     hellos          tracks the other members
+//!     control group   supervises the cluster generations
+//!     state group     supervises the state generations
+//!     proposals       proposes the node's ControlCommands
+//!     publisher       proposes the node's session changes in batches
+//!     … timers        let each group go quiet while it is idle
+//!     status          reports status changes to the node
 //! ```
 
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
 use crate::consensus::propose::{ProposalQueue, Proposer, serve_proposals};
+use crate::consensus::quiet::control_timers;
 use crate::error::StartError;
 use crate::group::probe::Probe;
 use crate::group::{ControlGroup, MemoryGroup};
@@ -149,7 +152,7 @@ pub(crate) fn assemble(parts: GroupParts, inner: &mut Subsystem) -> (Cluster, Se
     };
     let (hello_sender, hello_replies) = watch::channel(Vec::new());
     let polling = poll_members(server.clone(), Arc::clone(peers), hello_sender);
-    inner.spawn("in touch", until_shutdown(inner.shutdown(), polling));
+    inner.spawn("hellos", until_shutdown(inner.shutdown(), polling));
     let publisher = publisher_of(&parts);
     let committed = publisher.states.subscribe();
     let supervisor = ControlSupervisor {
@@ -182,13 +185,25 @@ pub(crate) fn assemble(parts: GroupParts, inner: &mut Subsystem) -> (Cluster, Se
         cluster_generation: generation_status,
         storage: parts.storage,
     };
+    (start_monitors(control, state, inner), server)
+}
+
+/// Starts the tasks that follow the running instances, and returns the handles together.
+fn start_monitors(control: Control, state: StateGroup, inner: &mut Subsystem) -> Cluster {
     let cluster = Cluster {
         control,
         state,
         membership: None,
         peer_rpc: None,
     };
-    (cluster, server)
+    let has_streams = cluster.control.peers.streaming().is_some();
+    let control = control_timers(Arc::clone(&cluster.control.slot), has_streams);
+    inner.spawn("control timers", until_shutdown(inner.shutdown(), control));
+    let state = control_timers(Arc::clone(&cluster.state.slot), has_streams);
+    inner.spawn("state timers", until_shutdown(inner.shutdown(), state));
+    let status = cluster.clone().report_status_changes();
+    inner.spawn("status", until_shutdown(inner.shutdown(), status));
+    cluster
 }
 
 /// Starts the control group's supervisor. The receiver completes when this incarnation is on the disk.
@@ -210,7 +225,7 @@ fn start_control(
             supervisor.run(recovered, channels).await;
         }
     };
-    inner.spawn("lineages", until_shutdown(inner.shutdown(), task));
+    inner.spawn("control group", until_shutdown(inner.shutdown(), task));
     recorded
 }
 
@@ -270,7 +285,7 @@ fn start_state(
             generations.run().await;
         }
     };
-    inner.spawn("generations", until_shutdown(inner.shutdown(), supervising));
+    inner.spawn("state group", until_shutdown(inner.shutdown(), supervising));
     let publisher = publisher::BatchPublisher {
         proposer: state.clone(),
         pending: Arc::clone(&pending),

@@ -118,6 +118,15 @@ pub async fn start(
         recovered,
         deferred,
     };
+    run_on_thread(prepared, data_dir_lock, subsystem).await
+}
+
+/// Starts the Raft thread, which holds `data_dir_lock` until it ends.
+async fn run_on_thread(
+    prepared: PreparedStart,
+    data_dir_lock: impl Send + 'static,
+    subsystem: &mut Subsystem,
+) -> Result<Cluster, StartError> {
     let runtime = build_runtime(prepared.local.is_witness()).map_err(StartError::Threads)?;
     let (ready, started) = oneshot::channel();
     subsystem
@@ -276,7 +285,7 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
     let (local, secured) = (prepared.local, prepared.secured);
     if local.suspected_rollback.is_some() {
         inner.spawn(
-            "doubt",
+            "rollback check",
             clear_rollback_marker(Arc::clone(&local), prepared.path),
         );
     }

@@ -1,9 +1,11 @@
 //! Syncs files and directories and measures disk space. All calls that wait for the disk are here.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+use runtime::files::{Readers, rename, temp_path, write_new};
 
 /// Syncs the content of `file` to disk (`fdatasync`).
 pub(super) fn sync_data(file: &File, path: &Path) -> io::Result<()> {
@@ -46,6 +48,18 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
         Some(parent) => sync_directory(parent),
         None => Ok(()),
     }
+}
+
+/// Replaces the file `path` atomically, and syncs it and its directory.
+pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let temporary = temp_path(path);
+    write_new(&temporary, Readers::Everybody, |file| {
+        file.write_all(content)
+    })?;
+    observed(&temporary);
+    rename(&temporary, path)?;
+    path.parent().inspect(|parent| observed(parent));
+    Ok(())
 }
 
 /// Creates the directory `path` and any missing parents, and syncs each new directory entry.

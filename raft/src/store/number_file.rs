@@ -1,7 +1,6 @@
 //! A file that holds one number and is replaced atomically.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use super::files;
@@ -18,17 +17,12 @@ pub(super) enum StoredNumber {
 
 /// Atomically replaces `file` with `number`, and syncs it.
 pub(super) fn write(file: &Path, number: u64) -> io::Result<()> {
-    let fresh = files::with_suffix(file, "new");
-    let mut written = File::create(&fresh)?;
-    writeln!(written, "{number}")?;
-    files::sync_file(&written, &fresh)?;
-    fs::rename(&fresh, file)?;
-    files::sync_parent(file)
+    files::replace(file, format!("{number}\n").as_bytes())
 }
 
 /// Reads the number that [`write`] has written.
 pub(super) fn read(file: &Path) -> io::Result<StoredNumber> {
-    let text = match identity::files::read(file) {
+    let text = match runtime::files::read(file) {
         Ok(text) => text,
         Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
             return Ok(StoredNumber::Missing);
@@ -43,6 +37,8 @@ pub(super) fn read(file: &Path) -> io::Result<StoredNumber> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

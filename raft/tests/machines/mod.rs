@@ -14,12 +14,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use identity::{Authority, Label, MemberKey, Subject, Token, files};
+use identity::{Authority, Label, MemberKey, Subject, Token};
 use raft::{
     Applicant, Cluster, ClusterPlan, Health, IssuerConfig, JoinError, Joined, Limits, Listen,
     Member, MemberKind, MemberRole, Membership, RemovalNotice, TimerSettings, Timing, TlsFiles,
 };
 use raft_state::ControlCommand;
+use runtime::files;
 use runtime::{Clock, Subsystem};
 use types::{MembershipVersion, Name, NodeId};
 

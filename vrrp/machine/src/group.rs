@@ -31,7 +31,7 @@ mod probing;
 mod reconfigure;
 mod simulated_failure;
 
-use types::{Epoch, Instant, NodeId, PeerState};
+use types::{Epoch, Instant, PeerState};
 
 pub use self::action::{Action, Cause, DetectionSource, DualActive, Report, StateName, Transition};
 pub use self::effective_priority::{LINK_DOWN_PENALTY, links_down};
@@ -130,11 +130,6 @@ impl Group {
             settles_at: None,
             plan,
         })
-    }
-
-    /// The local node's ID.
-    pub const fn node(&self) -> NodeId {
-        self.plan.node
     }
 
     /// The group's current state.

@@ -157,6 +157,23 @@ impl Tracker {
         self.next_probe_at = now + self.interval;
     }
 
+    /// Whether the neighbour is reached and has answered all recent probes, so that further replies change nothing.
+    pub fn is_steady(&self) -> bool {
+        self.reachability == NeighborReachability::Reached
+            && !self.awaiting_reply
+            && !self.is_doubtful()
+    }
+
+    /// Counts the probes that were due before `now` as answered. A caller that learns of a failure by an event need
+    /// not probe while [`Tracker::is_steady`], and calls this when it continues.
+    pub fn skip_probes(&mut self, now: Instant) {
+        let paused = now.saturating_since(self.next_probe_at);
+        let skipped = paused.as_nanos() / self.interval.as_nanos().max(1);
+        let skipped = u32::try_from(skipped).unwrap_or(u32::MAX);
+        self.probes_since_recovery = self.probes_since_recovery.saturating_add(skipped);
+        self.next_probe_at = self.next_probe_at.max(now);
+    }
+
     /// Marks the neighbour as lost, after three missed probes or when a faster detection method reports it down.
     pub fn mark_lost(&mut self) {
         if self.reachability == NeighborReachability::Reached {
@@ -249,6 +266,29 @@ mod tests {
     use super::*;
 
     const INTERVAL: Duration = Duration::from_millis(100);
+
+    #[test]
+    fn skipped_probes_raise_no_doubt_and_end_the_flap_window() {
+        let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
+        let replies_until_steady = |tracker: &mut Tracker| {
+            let mut replies = 0;
+            while !tracker.is_steady() {
+                tracker.on_probe_sent(tracker.next_probe_at());
+                tracker.on_reply();
+                replies += 1;
+            }
+            replies
+        };
+        tracker.mark_lost();
+        assert_eq!(replies_until_steady(&mut tracker), MIN_RECOVERY_REPLIES);
+
+        let later = tracker.next_probe_at() + INTERVAL * FLAP_WINDOW_PROBES;
+        tracker.skip_probes(later);
+        tracker.on_probe_sent(later);
+        assert!(!tracker.is_doubtful() && !tracker.is_steady());
+        tracker.mark_lost();
+        assert_eq!(replies_until_steady(&mut tracker), MIN_RECOVERY_REPLIES);
+    }
 
     /// Sends one probe per character, where `a` is answered and `-` is not, and returns the resulting reachability.
     fn reachability_after(answers: &str) -> NeighborReachability {

@@ -39,6 +39,10 @@ impl Driver {
         for action in actions {
             self.act(action, &mut done, now);
         }
+        if done.gate_at.is_some() {
+            self.has_unreported_change = true;
+            self.next_status_at = now;
+        }
         if acted {
             for (member, (_, router)) in self.members.iter_mut().zip(self.group.routers()) {
                 member.record_state(router, done.cause, now);
@@ -140,7 +144,6 @@ impl Driver {
                     self.last_departure = Some(change.cause);
                 }
                 self.transitions += 1;
-                self.next_status_at = now;
                 Event::Transition(transition)
             }
             Report::Conflict {
@@ -156,7 +159,6 @@ impl Driver {
             }
             Report::ConflictOver => {
                 self.conflict_over_at = Some(now);
-                self.next_status_at = now;
                 Event::ConflictOver
             }
             Report::HandedOver { after } => {
@@ -164,7 +166,6 @@ impl Driver {
                 // node's port.
                 self.resignations.clear();
                 self.last_handover = Some(Handover { at: now, after });
-                self.next_status_at = now;
                 Event::HandedOver { after }
             }
             Report::EpochRaised { from, to } => Event::EpochRaised { from, to },
@@ -182,7 +183,9 @@ impl Driver {
         }
     }
 
-    pub(super) fn emit_event(&self, event: Event) {
+    /// Sends `event` to the node, and makes the current step publish a new status.
+    pub(super) fn emit_event(&mut self, event: Event) {
+        self.next_status_at = Instant::START;
         if let Err(lost) = self.outputs.events.offer(event) {
             // The outlet counts the dropped event; the log shows which one it was.
             tracing::error!(?lost, "VRRP event queue is full");

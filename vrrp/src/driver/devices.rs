@@ -25,7 +25,9 @@ impl Driver {
         {
             self.check_devices(now);
         }
-        self.next_status_at = now;
+        if self.status.load().link_checks != self.link_checks.status {
+            self.next_status_at = now;
+        }
     }
 
     /// Compares each device's link state with the state machine's, and dispatches the changes. All flags are updated

@@ -7,6 +7,7 @@ use types::Instant;
 use vrrp_machine::Group;
 
 use super::Driver;
+use crate::event::Event;
 use crate::plan::GroupPlan;
 use crate::status::{GroupStatus, PeerStatus, Scheduling};
 
@@ -45,6 +46,7 @@ pub(super) fn initial_status(
         conflict_over_at: None,
         transitions: 0,
         peer: None,
+        is_peer_alive: false,
         members: Vec::new(),
         neighbors: Vec::new(),
         links: Vec::new(),
@@ -57,10 +59,21 @@ pub(super) fn initial_status(
 }
 
 impl Driver {
+    /// Replaces the status snapshot, and reports a change of state. If the event queue is full, the next call repeats
+    /// the report.
     pub(super) fn publish(&mut self, now: Instant) {
         self.next_status_at = now + STATUS_INTERVAL;
+        let status = Arc::new(self.snapshot(now));
+        self.has_unreported_change |= !self.status.load().has_same_states(&status);
+        self.status.store(status);
+        if self.has_unreported_change {
+            self.has_unreported_change = self.outputs.events.offer(Event::StatusChanged).is_err();
+        }
+    }
+
+    fn snapshot(&self, now: Instant) -> GroupStatus {
         let routers = self.group.routers().map(|(_, router)| router);
-        self.status.store(Arc::new(GroupStatus {
+        GroupStatus {
             group: self.plan.group.clone(),
             node: self.plan.node,
             state: self.group.state(),
@@ -98,6 +111,7 @@ impl Driver {
                 penalty: claim.lost,
                 switchover_reason: claim.parting,
             }),
+            is_peer_alive: self.peer.is_some() && self.peer_alive_until.is_some(),
             members: self
                 .members
                 .iter()
@@ -111,6 +125,6 @@ impl Driver {
             late_wakeups: self.lateness.count,
             worst_lateness: self.lateness.worst,
             at: now,
-        }));
+        }
     }
 }

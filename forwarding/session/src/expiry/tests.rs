@@ -104,3 +104,20 @@ fn timers_armed_on_standby_are_spread_over_their_timeout() {
         "{fired} of 10 000 in the first of 100 seconds"
     );
 }
+
+#[test]
+fn next_timer_is_the_time_at_which_the_first_slot_fires() {
+    let (start, horizon) = (Instant::START + TICK * 7, Duration::from_secs(1));
+    let mut wheel = TimerWheel::new();
+    wheel.resume(start);
+    wheel.arm(0, start + TICK * 50, start);
+    assert_eq!(wheel.next_timer(horizon), None);
+    wheel.arm(1, start + TICK * 3, start);
+    assert_eq!(wheel.next_timer(horizon), Some(start + TICK * 3));
+    assert_eq!(wheel.next_due(start + TICK * 2), None);
+    assert_eq!(wheel.next_due(start + TICK * 3), Some(1));
+    assert_eq!(wheel.next_due(start + TICK * 45), None);
+    assert_eq!(wheel.next_timer(horizon), Some(start + TICK * 50));
+    wheel.pause();
+    assert_eq!(wheel.next_timer(horizon), None);
+}

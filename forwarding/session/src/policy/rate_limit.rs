@@ -3,19 +3,17 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::Instant;
 use types::digest::mix;
-
-const SECOND_NS: u64 = 1_000_000_000;
+use types::{Instant, Rate, TokenBucket};
 
 /// Sources share this many allowances, so that memory does not depend on their number.
 const SOURCE_BUCKETS: usize = 1_024;
 
-/// A limit with a burst of one second, by the generic cell rate algorithm.
+/// A limit with a burst of one second.
 #[derive(Debug)]
 pub struct RateLimit {
-    interval_ns: u64,
-    /// For each allowance, the time at which it will be full again.
+    rate: Rate,
+    /// The [`TokenBucket`] of each allowance.
     full_at_ns: Box<[AtomicU64]>,
 }
 
@@ -32,7 +30,7 @@ impl RateLimit {
 
     fn new(per_second: u32, buckets: usize) -> Self {
         Self {
-            interval_ns: SECOND_NS / u64::from(per_second.max(1)),
+            rate: Rate::per_second(per_second, per_second),
             full_at_ns: (0..buckets).map(|_| AtomicU64::new(0)).collect(),
         }
     }
@@ -45,9 +43,11 @@ impl RateLimit {
         };
         let index = mix(mix(seed) ^ host) % self.full_at_ns.len() as u64;
         let bucket = usize::try_from(index).ok();
-        let now = now.as_nanos();
-        let take = |full_at: u64| {
-            Some(full_at.max(now) + self.interval_ns).filter(|next| *next <= now + SECOND_NS)
+        let take = |full_at_ns| {
+            let full_at = Instant::from_nanos(full_at_ns);
+            let mut tokens = TokenBucket { full_at };
+            let is_taken = tokens.take(self.rate, now);
+            is_taken.then_some(tokens.full_at.as_nanos())
         };
         bucket
             .and_then(|it| self.full_at_ns.get(it))

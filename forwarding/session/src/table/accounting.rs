@@ -29,7 +29,7 @@ pub struct SessionBreakdown {
     pub opened: u64,
     /// Sessions ended by this node since the counts were last taken.
     pub ended: u64,
-    /// The traffic measured by the last complete round of [`SessionTable::survey`], and the duration that it covers.
+    /// The traffic measured by the last complete round of [`SessionTable::scan_traffic`], and the duration that it covers.
     pub traffic: (Traffic, Duration),
 }
 

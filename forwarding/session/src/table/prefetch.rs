@@ -1,11 +1,11 @@
-//! Prefaults the index memory at startup and prefetches entries before use.
+//! Prefetches index entries before use.
 //!
 //! A new session touches three random entries in many megabytes. Taken in sequence, those cache
 //! misses cost more than the rest of its setup.
 
 use types::{FlowKey, SessionChange};
 
-use super::{MAX_SESSIONS, SessionTable};
+use super::SessionTable;
 use crate::index::Index;
 
 /// The number of prefetches per batch: about as many memory reads as a CPU keeps in flight.
@@ -32,21 +32,6 @@ impl SessionTable {
             SessionChange::Remove { .. } => None,
         });
         self.prefetch_keys(keys.flatten());
-    }
-
-    /// Prefaults the index memory before packets arrive. For a million sessions that is 48 MiB and takes a few
-    /// milliseconds.
-    #[must_use]
-    pub fn prefaulted(mut self) -> Self {
-        self.keys.prefault();
-        self.ids.prefault();
-        self
-    }
-
-    /// The memory size of the indexes for `max_sessions`, which is independent of the number of sessions present.
-    pub fn index_bytes(max_sessions: usize) -> usize {
-        let limit = max_sessions.min(MAX_SESSIONS);
-        Index::bytes(limit * 2) + Index::bytes(limit)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Removes sessions, on request or after their idle timeout.
 
+use core::time::Duration;
+
 use types::{Direction, Instant, SessionRecord};
 
 use super::{Session, SessionTable, Slot, offload, pack};
@@ -69,6 +71,11 @@ impl SessionTable {
             }
         }
         true
+    }
+
+    /// When [`SessionTable::expire`] next has a timer to check, if that is within `horizon` of its last call.
+    pub fn next_timer(&self, horizon: Duration) -> Option<Instant> {
+        self.wheel.next_timer(horizon)
     }
 
     /// When `session` expires unless a packet arrives; `None` on a standby. `offloaded` is its last fast path packet.

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use runtime::files;
 
 use super::lookup;
 use super::setting::Setting;
@@ -109,14 +110,12 @@ pub(super) fn devices() -> BTreeSet<String> {
 }
 
 impl Saved {
-    /// The file needs no sync, because a reboot resets the devices.
     fn store(&self) {
         let Some(file) = &self.file else {
             return;
         };
-        let new = file.with_extension("new");
-        let written = std::fs::write(&new, encode(&self.values, &boot_id()));
-        if let Err(error) = written.and_then(|()| std::fs::rename(&new, file)) {
+        let content = encode(&self.values, &boot_id());
+        if let Err(error) = files::replace(file, &content, files::Readers::Everybody) {
             tracing::warn!(file = %file.display(), %error, "cannot save the former device settings");
         }
     }

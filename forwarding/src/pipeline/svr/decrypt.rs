@@ -184,7 +184,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .by_giid(to.hop.interface)?
             .source_for(to.leaving.dst.ip)?
             .ip;
-        if !self.state.limiter.allows(self.env.now) {
+        if !self.state.may_send_error(self.env.now) {
             self.env.counters.drops.count(DropReason::IcmpRateLimited);
             return None;
         }

@@ -227,11 +227,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                     self.send_on_path(index, &[], header);
                 }
                 Action::LatencySample(latency) => {
-                    self.update_path_counters(index, |it| it.latencies.add(1, latency))
+                    self.update_path_counters(index, |it| it.latencies.add(1, latency));
                 }
                 Action::HellosMissed(missed) => {
                     self.update_path_counters(index, |it| {
-                        it.count_many(PathCounter::MissedHello, missed)
+                        it.count_many(PathCounter::MissedHello, missed);
                     });
                 }
             }
@@ -264,7 +264,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let is_sent = self.send_on_path(index, &wire::bfd::write(&control), header);
         self.update_path_counters(index, |it| {
-            it.count_many(PathCounter::SentHello, is_sent.into())
+            it.count_many(PathCounter::SentHello, is_sent.into());
         });
         if let Some((_, waiting)) = self.state.svr.machines.get_mut(index) {
             *waiting = (!is_sent).then_some(control);

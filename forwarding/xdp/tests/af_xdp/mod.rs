@@ -90,9 +90,8 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         sender.received_reply(),
         "frames for other MAC addresses go to the kernel"
     );
-    program
-        .redirect_to_xsk(bench.device, [VIRTUAL_MAC, NEIGHBOR_MAC, MacAddr::ZERO])
-        .unwrap();
+    let with_zero = [VIRTUAL_MAC, NEIGHBOR_MAC, MacAddr::ZERO];
+    program.redirect_to_xsk(bench.device, with_zero).unwrap();
     sender.send(&echo.request(1));
     sender.send(&echo.request(2));
     let mut seen = Vec::new();
@@ -120,12 +119,8 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         assert_eq!(count, 2_048, "in round {round}");
         assert_eq!(receiver.take_missed(), 5_000 - count, "in round {round}");
     }
-    assert!(
-        program
-            .receiver(LOOPBACK_IFINDEX, 64, 64)
-            .unwrap()
-            .is_none()
-    );
+    let on_missing_queue = program.receiver(LOOPBACK_IFINDEX, 64, 64);
+    assert!(on_missing_queue.unwrap().is_none());
 
     // Zeros at the end change no checksum. The two headers have 34 bytes.
     let long = |frame: usize| [echo.request(4).as_slice(), &vec![0; frame - 34 - 8]].concat();
@@ -138,10 +133,7 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         });
         assert_eq!(sender.received_reply(), frame > 1_784, "{frame} bytes");
     }
-    assert_eq!(
-        (lengths.as_slice(), receiver.take_missed()),
-        ([1_784].as_slice(), 0)
-    );
+    assert_eq!((lengths, receiver.take_missed()), (vec![1_784], 0));
 
     drop(receiver);
     // A child process that another test has forked also holds the socket, until its `exec` closes it.

@@ -58,3 +58,58 @@ fn eviction_returns_each_flows_counters_and_leaves_other_flows() {
         assert!(leave.iter().all(|(frame, _)| bench.run(frame).is_none()));
     }
 }
+
+#[test]
+fn growing_the_maps_keeps_flows_and_counters_and_raises_the_capacity() {
+    let mut bench = FastPathBench::new();
+    let samples = samples(400);
+    let (early, late) = samples.split_at(60);
+    for (frame, key) in early {
+        bench.install_flow(&bench.flow(frame, *key, *key));
+        assert!(bench.run(frame).is_some());
+    }
+    let put_late = |bench: &mut FastPathBench| {
+        for (frame, key) in late {
+            bench.flows.put(&bench.flow(frame, *key, *key));
+        }
+        bench.flows.flush()
+    };
+    assert!(put_late(&mut bench).is_err());
+
+    bench.program.flows().grow(1_024).unwrap();
+
+    put_late(&mut bench).unwrap();
+    assert!(samples.iter().all(|(frame, _)| bench.run(frame).is_some()));
+    let named: Vec<_> = early.iter().map(|(_, key)| (bench.device, *key)).collect();
+    assert!(bench.flows.take(&named).iter().all(|it| it.packets == 2));
+}
+
+#[test]
+fn a_flow_that_is_evicted_while_the_maps_grow_stays_evicted() {
+    let mut bench = FastPathBench::new();
+    let (samples, grower) = (samples(60), bench.program.flows());
+    let named: Vec<_> = samples
+        .iter()
+        .map(|(_, key)| (bench.device, *key))
+        .collect();
+    let growing = std::thread::spawn(move || (65..100).try_for_each(|it| grower.grow(it)));
+    while !growing.is_finished() {
+        for (frame, key) in &samples {
+            bench.install_flow(&bench.flow(frame, *key, *key));
+        }
+        // A packet may miss a flow while that is being moved.
+        let forwarded = samples
+            .iter()
+            .map(|(frame, _)| u64::from(bench.run(frame).is_some()));
+        let forwarded: Vec<_> = forwarded.collect();
+        let (taken, removed) = named.split_at(30);
+        for (usage, packets) in bench.flows.take(taken).iter().zip(forwarded) {
+            assert!(usage.packets <= packets);
+        }
+        for (_, key) in removed {
+            bench.evict_flow(key);
+        }
+        assert!(samples.iter().all(|(frame, _)| bench.run(frame).is_none()));
+    }
+    growing.join().unwrap().unwrap();
+}

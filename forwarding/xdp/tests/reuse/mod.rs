@@ -19,7 +19,7 @@ fn a_packet_never_gets_the_translation_of_another_flow() {
         bench.flow(&frame, shifted(2), shifted(3)),
     ];
     let wanted = expected(&frame, &shifted(1));
-    let mut writer = bench.program.flows().unwrap();
+    let mut writer = bench.program.flows();
     let churn = std::thread::spawn(move || {
         for flow in flows.iter().cycle().take(200_001) {
             writer.take(&flows.map(|it| (it.ingress, it.ingress_key)));

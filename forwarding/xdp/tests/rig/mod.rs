@@ -86,7 +86,7 @@ impl FastPathBench {
         control.set_generation(GENERATION);
         let neighbor = NextHopSlot::all().nth(5).unwrap();
         next_hops.set(neighbor, Some(next_hop(device, 1500)));
-        let flows = program.flows().unwrap();
+        let flows = program.flows();
         Self {
             program,
             control,

@@ -154,11 +154,7 @@ impl Scenario {
                 node.host.thaw()?;
             }
             Self::Busy => {
-                let hosts = [
-                    [&node.host; CPU_HOGS_PER_ROUTER],
-                    [&standby.host; CPU_HOGS_PER_ROUTER],
-                ]
-                .concat();
+                let hosts = [&node.host, &standby.host].repeat(CPU_HOGS_PER_ROUTER);
                 let programs = hosts.into_iter().map(CpuHog::start);
                 let _computing = programs.collect::<anyhow::Result<Vec<_>>>()?;
                 sleep(CPU_LOAD_TIME);

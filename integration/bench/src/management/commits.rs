@@ -71,7 +71,7 @@ pub(super) fn measure(
         worst_case(
             &format!("one line committed among {services} services, ms"),
             &edits,
-            1_000.0,
+            500.0,
         ),
     ])
 }

@@ -10,7 +10,6 @@ use super::cluster::{ACTIVE, BenchCluster, STANDBY, WITNESS};
 use super::lag::LagSummary;
 use super::network::Network;
 use super::protocol::{MemberReport, OfferedLoad};
-use super::site::MAX_SESSIONS;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 
@@ -223,11 +222,8 @@ impl TandemBench<'_> {
         cluster.set_load(OfferedLoad::default())?;
         std::thread::sleep(SYNC_GRACE_PERIOD);
         let (active, standby) = (cluster.status(ACTIVE)?, cluster.status(STANDBY)?);
-        // The session index is allocated at startup, so add it to the measured growth.
-        let most = usize::try_from(MAX_SESSIONS).unwrap_or(usize::MAX);
-        let index = session::SessionTable::index_bytes(most) as u64;
         let bytes = |select: fn(&[u64; 2]) -> u64| {
-            count_f64(index + select(&full).saturating_sub(select(&empty))) / count_f64(sessions)
+            count_f64(select(&full).saturating_sub(select(&empty))) / count_f64(sessions)
         };
         Ok(FullTableResult {
             sessions,

@@ -96,7 +96,13 @@ fn run_and_report(name: &str, options: &Options) -> bool {
         outcome.cpu.as_secs_f64(),
     );
     if outcome.passed && !options.show_output {
-        println!("{line}");
+        // A passing case shows only the checks that it could not make.
+        let skipped = outcome
+            .output
+            .lines()
+            .filter(|it| it.starts_with("skipped: "));
+        let lines: Vec<_> = [line.as_str()].into_iter().chain(skipped).collect();
+        println!("{}", lines.join("\n"));
     } else {
         println!("{line}\n---- {name} ----\n{}", outcome.output);
     }

@@ -89,6 +89,15 @@ impl FaultPlan {
         plan
     }
 
+    /// Moves all faults later by `delay`.
+    pub(crate) fn delayed(mut self, delay: Millis) -> Self {
+        for (at, _) in &mut self.faults {
+            *at += delay;
+        }
+        self.faults_end_at += delay;
+        self
+    }
+
     /// Generates a plan of independent random faults only.
     pub fn generate_random_only(topology: Topology, mut random: Random) -> Self {
         let begin = random.between(FAULT_START_MS.0, FAULT_START_MS.1);

@@ -83,7 +83,7 @@ impl NoPortTwice {
         }
         Err(format!(
             "node {node} was granted blocks {blocks:?} of {address}, which is recorded in no \
-             lineage"
+             cluster generation"
         ))
     }
 

@@ -30,7 +30,10 @@ impl Invariant for OneClusterGeneration {
             } if position.group == GroupName::Control => {
                 let Some(cluster_generation) = ClusterGeneration::from_wire(position.generation)
                 else {
-                    return Err(format!("{} is not a valid lineage", position.generation));
+                    return Err(format!(
+                        "{} is not a valid cluster generation",
+                        position.generation
+                    ));
                 };
                 let highest = self.highest.entry(*member).or_default();
                 *highest = cluster_generation.generation.max(*highest);
@@ -52,16 +55,16 @@ impl Invariant for OneClusterGeneration {
                     .iter()
                     .map(|member| member.cluster_generation.cluster_generation);
                 let Some(Some(first)) = generations.next() else {
-                    return Err("a member takes part in no lineage".to_owned());
+                    return Err("a member takes part in no cluster generation".to_owned());
                 };
                 if generations.any(|cluster_generation| cluster_generation != Some(first)) {
-                    return Err("members take part in different lineages".to_owned());
+                    return Err("members take part in different cluster generations".to_owned());
                 }
                 let were = end.members.iter();
                 let were = were.filter_map(|member| self.highest.get(&member.id));
                 match were.max() {
                     Some(highest) if *highest > first.generation => Err(format!(
-                        "lineage {first} is left, and there was a generation {highest}"
+                        "cluster generation {first} is left, and there was a generation {highest}"
                     )),
                     Some(_) | None => Ok(()),
                 }

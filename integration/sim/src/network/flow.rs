@@ -263,7 +263,7 @@ impl ServerStreams {
                 return Some(serve_stream(requests, envelope, server, outbox));
             }
             StreamFrame::Request(number, bytes) => {
-                self.enqueue_request(number, Some(bytes), &envelope, outbox)
+                self.enqueue_request(number, Some(bytes), &envelope, outbox);
             }
             StreamFrame::End(number) => self.enqueue_request(number, None, &envelope, outbox),
             // Replies are delivered to the client end, not here.

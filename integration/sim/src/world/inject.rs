@@ -57,12 +57,12 @@ impl World {
             }
             Fault::SlowDisk(node, most) => self.slow_disk(*node, *most),
             Fault::FullDisk(node) => {
-                self.on_disk(*node, |max_sync_latency| max_sync_latency.set_full(true))
+                self.on_disk(*node, |disk| disk.set_full(true));
             }
             Fault::RepairDisk(node) => self.on_disk(*node, Disk::repair),
             Fault::Site(fault) => self.inject_site_fault(*fault),
             Fault::ForceQuorum(node) => {
-                self.execute_action(OperatorAction::ForceQuorumByOperator(*node))
+                self.execute_action(OperatorAction::ForceQuorumByOperator(*node));
             }
         }
         Ok(())
@@ -72,10 +72,10 @@ impl World {
         match fault {
             NetworkFault::Isolate(node) => self.cut(|from, to| from == node || to == node),
             NetworkFault::Partition(a, b) => {
-                self.cut(|from, to| [(a, b), (b, a)].contains(&(from, to)))
+                self.cut(|from, to| [(a, b), (b, a)].contains(&(from, to)));
             }
             NetworkFault::BlockOneWay { from: a, to: b } => {
-                self.cut(|from, to| (from, to) == (a, b))
+                self.cut(|from, to| (from, to) == (a, b));
             }
             NetworkFault::PartitionAll => self.cut(|_, _| true),
             NetworkFault::Lose(permille) => {
@@ -141,10 +141,10 @@ impl World {
         match order {
             OperatorAction::Restart(node) => self.crash(node, Millis(0)),
             OperatorAction::ForceQuorumByPolicy(node) => {
-                self.force_quorum(node, ForcedQuorumReason::Evidence)
+                self.force_quorum(node, ForcedQuorumReason::Evidence);
             }
             OperatorAction::ForceQuorumByOperator(node) => {
-                self.force_quorum(node, ForcedQuorumReason::Operator)
+                self.force_quorum(node, ForcedQuorumReason::Operator);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Advances the members, network, faults and requests of a run in small steps.
 //!
 //! ```text
-//!   step: faults ─► power ─► messages ─► operator ─► requests ─► members ─► invariants
+//!   step: faults ─► power ─► messages ─► detector ─► operator ─► requests ─► members ─► invariants
 //! ```
 //!
 //! A step is shorter than any member's timer and has a fixed order, so the seed determines the run.
@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use types::NodeId;
 
 use crate::clock::Millis;
+use crate::detector::{Detector, FAULT_DELAY};
 use crate::disk::Disk;
 use crate::fault::{Fault, FaultPlan};
 use crate::invariant::{self, Invariant, Observation};
@@ -91,6 +92,8 @@ pub(crate) struct World {
     /// The pending crashes that are triggered by unsynced writes, by member.
     triggered_crashes: BTreeMap<NodeId, TriggeredCrash>,
     settings: MemberSettings,
+    /// Set in the runs in which groups can go quiet.
+    detector: Option<Detector>,
     operator: Operator,
     policies: Policies,
     exchange: Option<MemberReplacement>,
@@ -115,17 +118,28 @@ fn witness_rtt(random_faults_only: bool, mut random: Random) -> Millis {
     }
 }
 
+/// Generates the fault schedule. With `is_quiet`, it starts after the groups have gone quiet.
+fn fault_plan(
+    topology: Topology,
+    random: Random,
+    random_faults_only: bool,
+    is_quiet: bool,
+) -> FaultPlan {
+    if random_faults_only {
+        return FaultPlan::generate_random_only(topology, random);
+    }
+    FaultPlan::generate(topology, random).delayed(if is_quiet { FAULT_DELAY } else { Millis(0) })
+}
+
 impl World {
     /// Creates the initial state of the run for `seed`.
     fn new(topology: Topology, seed: u64, trace: Trace, random_faults_only: bool) -> Self {
         let origin = Random::new(seed);
         raft::test_support::seed(Some(origin.fork(1).next()));
         let mut random = origin.fork(2);
-        let plan = if random_faults_only {
-            FaultPlan::generate_random_only(topology, origin.fork(3))
-        } else {
-            FaultPlan::generate(topology, origin.fork(3))
-        };
+        let detector = Detector::of_seed(seed, origin.fork(12)).filter(|_| !random_faults_only);
+        let is_quiet = detector.is_some();
+        let plan = fault_plan(topology, origin.fork(3), random_faults_only, is_quiet);
         let members = topology.members().iter().map(|(id, kind)| {
             let disk = Disk::new(origin.fork(100 + u64::from(id.0)));
             Member::new(*id, *kind, disk, MemberList::initial(topology))
@@ -135,21 +149,16 @@ impl World {
             topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY_WORKLOAD_PERMILLE);
         let has_small_batches =
             !random_faults_only && !is_busy && origin.fork(11).happens(SMALL_BATCH_PERMILLE);
+        let batch = has_small_batches.then_some(SMALL_BATCH_SIZE);
         let settings = MemberSettings {
             topology,
             timing: timing(Millis(random.between(1_000, 3_000)), rtt),
-            limits: limits(
-                random.between(8, 200),
-                has_small_batches.then_some(SMALL_BATCH_SIZE),
-            ),
+            limits: limits(random.between(8, 200), batch),
             // Some runs replicate with single calls, since a transport need not support streams.
-            streams: !random_faults_only && origin.fork(7).happens(800),
+            streams: is_quiet || !random_faults_only && origin.fork(7).happens(800),
         };
-        let restart_at = topology
-            .members()
-            .iter()
-            .map(|(id, _)| (*id, Millis(random.between(0, 400))))
-            .collect();
+        let start = |(id, _): &(NodeId, _)| (*id, Millis(random.between(0, 400)));
+        let restart_at = topology.members().iter().map(start).collect();
         Self {
             now: Millis(0),
             step: Millis(random.between(1, 5)),
@@ -170,6 +179,7 @@ impl World {
             replaceable_since: None,
             triggered_crashes: BTreeMap::new(),
             settings,
+            detector,
             operator: Operator::default(),
             policies: Policies::new(topology.can_force_quorum(), origin.fork(6)),
             exchange: MemberReplacement::new(topology, origin.fork(10)),
@@ -197,6 +207,10 @@ impl World {
         }
         self.restore_power()?;
         self.deliver()?;
+        if let Some(detector) = &mut self.detector {
+            let may_lie = self.now < self.faults_end_at;
+            detector.report(self.now, (&self.members, &self.network), may_lie);
+        }
         for order in self.operator.due_actions(self.now, &mut self.members) {
             self.execute_action(order);
         }

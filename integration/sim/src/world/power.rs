@@ -185,9 +185,9 @@ impl World {
             let request = HelloRequest {
                 cluster_id: CLUSTER.to_owned(),
                 node: u32::from(member.id.0),
-                notice_seen: None,
                 source: u32::from(node.0),
                 protocol: PROTOCOL,
+                ..HelloRequest::default()
             };
             process.hello(&request)
         });

@@ -165,7 +165,7 @@ impl World {
         let members = committed.members();
         match exchange.step {
             ReplacementPhase::Listing if !members.is_empty() => {
-                exchange.step = ReplacementPhase::Idle
+                exchange.step = ReplacementPhase::Idle;
             }
             ReplacementPhase::Listing if self.has_formed => {
                 let all = self.settings.topology.members().iter();
@@ -183,7 +183,7 @@ impl World {
                 }
             }
             ReplacementPhase::Removing(slot, id) => {
-                self.remove_leaving(exchange, (slot, id), via, members)
+                self.remove_leaving(exchange, (slot, id), via, members);
             }
             ReplacementPhase::Joining(slot, id, kind) if members.get(id).is_some() => {
                 self.start_new_member(exchange, (slot, id, kind), via);

@@ -16,7 +16,8 @@ const MAX_PENDING_REQUESTS: usize = 8;
 impl World {
     /// Generates session changes and a request on each node that is due.
     pub(super) fn make_requests(&mut self) -> Result<(), Violation> {
-        if self.now >= self.faults_end_at {
+        let mut detector = self.detector.iter_mut();
+        if self.now >= self.faults_end_at || detector.any(|it| !it.is_busy(self.now)) {
             return Ok(());
         }
         let now = self.now;

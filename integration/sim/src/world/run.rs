@@ -88,6 +88,9 @@ impl World {
             RECOVERY_TIMEOUT,
             Self::check_healthy,
         )?;
+        if self.detector.is_some() {
+            self.wait("all members are quiet", RECOVERY_TIMEOUT, Self::check_quiet)?;
+        }
         for node in self.nodes() {
             self.commit_on(node)?;
         }
@@ -244,6 +247,16 @@ impl World {
             return Err("the nodes differ".to_owned());
         }
         Ok(())
+    }
+
+    /// Checks that both groups are quiet on every member.
+    fn check_quiet(&self) -> Result<(), String> {
+        let is_awake = |member: &&Member| {
+            let mut process = member.process.iter();
+            process.any(|process| !process.inspect(raft::test_support::is_quiet))
+        };
+        let awake = self.members.iter().find(is_awake);
+        awake.map_or(Ok(()), |it| Err(format!("member {} is not", it.id)))
     }
 
     /// Whether every member is running and is a voter in both groups.

@@ -226,9 +226,22 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
     })?;
     ensure!(!kinds(&pair, "alarms")?.contains(&"peer".to_owned()));
 
+    // Only the two configured streams are listed.
+    let lagging = |pair: &Pair| -> Result<Vec<bool>> {
+        let stats = rows(pair, second, "stats ha replication lag", "stats")?;
+        let lags = stats
+            .iter()
+            .map(|it| it.get("value").and_then(Value::as_f64));
+        Ok(lags.map(|it| it > Some(0.0)).collect())
+    };
+    wait::until_true("lag of events and metrics", || {
+        Ok(lagging(&pair)? == [true; 2])
+    })?;
+
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_until_ready()?;
+    wait::until_true("no lag", || Ok(lagging(&pair)? == [false; 2]))?;
     let (meanwhile, _) = history(&pair, second, second)?;
     wait::until_true("both histories on both nodes", || {
         let (own, breaks) = history(&pair, first, first)?;

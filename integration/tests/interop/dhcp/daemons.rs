@@ -15,7 +15,7 @@ use nix::sys::signal::{Signal, kill};
 use super::client::{FAR, UPLINK, lease};
 use super::clocks::boot;
 use super::programs::{provider, resolves};
-use super::server::{self, POOL, daemon};
+use super::server::{self, FORWARDER, POOL, daemon, resolves_client};
 use super::{join, launch, prepare, shows};
 use crate::gateway::run;
 
@@ -32,7 +32,7 @@ fn resolves_name(pair: &Pair, label: &str) -> Result<()> {
     )
 }
 
-pub(super) fn hung_daemons_restart_and_a_dead_resolver_is_reported(
+pub(super) fn a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let mut pair = prepare(sandbox, &[UPLINK, POOL].concat(), "")?;
@@ -60,17 +60,15 @@ pub(super) fn hung_daemons_restart_and_a_dead_resolver_is_reported(
 
     let mut stopped = Vec::new();
     for side in Side::BOTH {
-        for port in [53, 67] {
-            let id = daemon(&pair, side, port)?;
-            kill(id, Signal::SIGSTOP)?;
-            stopped.push((side, port, id));
-        }
+        let id = daemon(&pair, side)?;
+        kill(id, Signal::SIGSTOP)?;
+        stopped.push((side, id));
     }
     let mut seen = 0;
-    for (side, port, id) in stopped {
+    for (side, id) in stopped {
         wait::until_true("a new dnsmasq", || {
             seen += faults(&pair, side)?;
-            Ok(daemon(&pair, side, port)? != id)
+            Ok(daemon(&pair, side)? != id)
         })?;
     }
     ensure!(seen == 0, "one restart was reported as a fault");
@@ -90,16 +88,17 @@ pub(super) fn a_crash_loop_is_a_steady_fault(sandbox: &Sandbox) -> Result<()> {
     )?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
     let key = format!("dnsmasq-program = \"{}\"\n", program.display());
-    let mut pair = prepare(sandbox, &[server::UPLINK, POOL].concat(), &key)?;
+    let mut pair = prepare(sandbox, &[server::UPLINK, POOL, FORWARDER].concat(), &key)?;
+    let _resolver = provider(&pair.network.server, pair.directory(), "")?;
     launch(&mut pair)?;
-    shows(&pair, Side::A, "dhcp", "DHCP is not served")?;
+    shows(&pair, Side::A, "dhcp", "DNS is not served")?;
     wait::throughout(Duration::from_secs(10), || {
         ensure!(faults(&pair, Side::A)? > 0, "the fault cleared");
         Ok(())
     })?;
     fs::remove_file(&program)?;
     std::os::unix::fs::symlink(real, program)?;
-    join(&pair, "lan", "desk")?.0.address()?;
+    resolves_client(&pair, "desk")?;
     wait::until_true("the fault to clear", || Ok(faults(&pair, Side::A)? == 0))
 }
 

@@ -27,7 +27,7 @@ impl Dhclient {
         fs::create_dir(&home)?;
         fs::write(home.join("script"), include_str!("dhclient-script.sh"))?;
         fs::set_permissions(home.join("script"), fs::Permissions::from_mode(0o755))?;
-        let settings = "option routes code 121 = array of unsigned integer 8; also request routes, ntp-servers, interface-mtu;";
+        let settings = "option routes code 121 = array of unsigned integer 8; also request routes, ntp-servers, smtp-server, interface-mtu;";
         fs::write(
             home.join("conf"),
             format!(

@@ -21,6 +21,11 @@ use crate::gateway::run;
 
 pub(super) const UPLINK: &str = "WAN address 203.0.113.1 prefix-length 24\n";
 pub(super) const POOL: &str = "SERVER address-pool 192.0.2.10 end-address 192.0.2.15\n";
+pub(super) const FORWARDER: &str = "\
+router pair dns server 203.0.113.10
+LAN dns-forwarder true
+SERVER domain-name office.example
+";
 const OPTIONS: &str = "\
 router pair dns server 203.0.113.10
 LAN dns-forwarder true
@@ -190,31 +195,42 @@ pub(super) fn a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts(
 ) -> Result<()> {
     let program = sandbox.directory().join("dnsmasq");
     let key = format!("dnsmasq-program = \"{}\"\n", program.display());
-    let mut pair = prepare(sandbox, &[UPLINK, POOL].concat(), &key)?;
+    let mut pair = prepare(sandbox, &[UPLINK, POOL, FORWARDER].concat(), &key)?;
+    let _resolver = provider(&pair.network.server, pair.directory(), "")?;
     launch(&mut pair)?;
     pair.wait_for_alarm(Side::A, "dnsmasq-down")?;
     shows(&pair, Side::A, "alarms", "install the package dnsmasq-base")?;
     std::os::unix::fs::symlink(packages::program("dnsmasq")?, &program)?;
     let active = pair.wait_until_ready()?;
-    let mut hosts = Hosts::default();
-    hosts.add(&pair, "lan", 1)?;
-    kill(daemon(&pair, active, 67)?, Signal::SIGKILL)?;
-    hosts.add(&pair, "lan", 1)?;
-    let status = format!("/proc/{}/status", daemon(&pair, active, 67)?);
+    resolves_client(&pair, "first")?;
+    kill(daemon(&pair, active)?, Signal::SIGKILL)?;
+    resolves_client(&pair, "second")?;
+    let status = format!("/proc/{}/status", daemon(&pair, active)?);
     pair.kill(Member::Node(active))?;
     wait::until_true("dnsmasq to end with its node", || {
         Ok(fs::read_to_string(&status).map_or(true, |it| it.contains("zombie")))
     })
 }
 
-/// The dnsmasq that a node has started for the UDP `port`.
-pub(super) fn daemon(pair: &Pair, side: Side, port: u16) -> Result<Pid> {
+/// Adds a DHCP client, and waits until the forwarder resolves its name.
+pub(super) fn resolves_client(pair: &Pair, name: &str) -> Result<()> {
+    let (client, host) = join(pair, "lan", name)?;
+    let address = client.address()?.to_string();
+    resolves(
+        &host,
+        LAN_GATEWAY,
+        &format!("{name}.office.example"),
+        &address,
+    )
+}
+
+/// The dnsmasq that a node has started.
+pub(super) fn daemon(pair: &Pair, side: Side) -> Result<Pid> {
     let parent = format!("PPid:\t{}\n", pair.process_id(Member::Node(side))?);
     let is_daemon = |id: &i32| {
         fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|it| {
             it.starts_with("Name:\tdnsmasq") && it.contains(&parent) && !it.contains("zombie")
-        }) && fs::read_to_string(format!("/proc/{id}/net/udp"))
-            .is_ok_and(|it| it.contains(&format!(":{port:04X} ")))
+        })
     };
     wait::until("dnsmasq", || {
         Ok(fs::read_dir("/proc")?

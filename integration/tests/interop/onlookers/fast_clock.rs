@@ -75,6 +75,10 @@ impl WebPort for PendingLeaps {
         })
     }
 
+    fn settings_changes(&self) -> BoxStream<'static, ()> {
+        futures::stream::pending().boxed()
+    }
+
     fn bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
         self.holder(secret)
     }

@@ -283,7 +283,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Starts a commit of `lines` and of a new DHCP domain name, which reconfigures dnsmasq.
+    /// Starts a commit of `lines` and of a new DHCP domain name, which changes dnsmasq's hosts file.
     fn start_commit(&mut self, side: Side, lines: &[String]) -> Result<Process> {
         self.commits = self
             .commits

@@ -157,7 +157,7 @@ impl Services {
             datagram::dns(hosts.lan.address(1)),
         )?;
 
-        let needs = [lan, Need::Dnsmasq];
+        let needs = [lan];
         let resident = Dhclient::new(&hosts.resident, &topology.directory)?;
         let client = Dhclient::new(&hosts.visitor, &topology.directory)?
             .new_leases(number, resident.clone());

@@ -1,13 +1,11 @@
-//! The state that the tasks share.
+//! The part of the DHCP actor's state that its servers and clients both use.
 
-use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use runtime::{Clock, watch};
+use runtime::Clock;
 use types::{DropReason, Giid, MacAddr};
 
+use super::Parked;
 use crate::datagram::Outgoing;
 use crate::network::Network;
 use crate::plan::Plan;
@@ -15,23 +13,15 @@ use crate::status::{Counters, Status};
 use crate::store::Store;
 use crate::time::Now;
 
-pub(super) const TICK: Duration = Duration::from_secs(1);
-
 pub(super) struct Context<N> {
-    pub(super) network: Arc<N>,
-    pub(super) plan: watch::Receiver<Plan>,
+    pub(super) network: N,
+    pub(super) plan: Arc<Plan>,
     pub(super) clock: Clock,
-    pub(super) store: Store,
-    pub(super) program: PathBuf,
-    pub(super) status: watch::Sender<Status>,
-    pub(super) last_resolvers: watch::Sender<Vec<IpAddr>>,
+    pub(super) store: Store<Parked>,
+    pub(super) status: Status,
 }
 
 impl<N: Network> Context<N> {
-    pub(super) fn plan(&self) -> Arc<Plan> {
-        self.plan.get()
-    }
-
     pub(super) fn now(&self) -> Now {
         Now::read(self.clock)
     }
@@ -43,30 +33,17 @@ impl<N: Network> Context<N> {
             .filter(|_| self.network.has_link(interface))
     }
 
-    /// Waits for a second, or until `known` is replaced. Cancel safe.
-    pub(super) async fn tick(&self, known: &Arc<Plan>) {
-        let mut plans = self.plan.clone();
-        tokio::select! {
-            true = async { plans.wait_for(|plan| !std::ptr::eq(plan, Arc::as_ptr(known))).await.is_ok() } => {}
-            () = tokio::time::sleep(TICK) => {}
-        }
-    }
-
     /// Sends a message, if this node is still active on `interface`.
-    pub(super) fn send(&self, interface: Giid, outgoing: &Outgoing) {
-        let Some(frame) = self
-            .network
-            .active_mac(interface)
-            .and_then(|mac| outgoing.frame(mac))
-        else {
+    pub(super) fn send(&mut self, interface: Giid, outgoing: &Outgoing) {
+        let mac = self.network.active_mac(interface);
+        let Some(frame) = mac.and_then(|mac| outgoing.frame(mac)) else {
             return self.network.count_drop(DropReason::Standby);
         };
         self.network.send(interface, &frame);
-        self.count(interface, |it| it.sent += 1);
+        self.counters(interface).sent += 1;
     }
 
-    pub(super) fn count(&self, interface: Giid, add: impl FnOnce(&mut Counters)) {
-        self.status
-            .send_modify(|status| add(status.counters.entry(interface).or_default()));
+    pub(super) fn counters(&mut self, interface: Giid) -> &mut Counters {
+        self.status.counters.entry(interface).or_default()
     }
 }

@@ -90,7 +90,10 @@ fn compare_classifies_sessions_as_older_newer_missing_or_unknown() {
     for (_, difference) in differences {
         found.count(difference);
     }
-    assert_eq!(found.sum(), 4);
+    assert_eq!(
+        [found.missing, found.older, found.newer, found.unknown],
+        [1; 4]
+    );
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use core::fmt;
 use core::time::Duration;
 
+use types::SwitchoverReason;
+
 use super::MAX_SWITCHOVERS;
 
 /// The next placement action.
@@ -39,6 +41,45 @@ pub enum NextAction {
     Stranded,
     /// Return the role to the peer now, because it has the higher priority or a drill has ended.
     Revert,
+}
+
+impl NextAction {
+    /// The reason with which to release the role now; `None` if the role stays.
+    pub fn switchover_reason(self, is_node_in_maintenance: bool) -> Option<SwitchoverReason> {
+        match self {
+            Self::SwitchOver if is_node_in_maintenance => Some(SwitchoverReason::Maintenance),
+            Self::SwitchOver | Self::Offer => Some(SwitchoverReason::OutOfReach),
+            Self::Revert => Some(SwitchoverReason::Revert),
+            Self::JoinFirstGroup => Some(SwitchoverReason::Apart),
+            Self::NoAction
+            | Self::Stranded
+            | Self::StayByPolicy
+            | Self::StayByRequest
+            | Self::StayIsolated
+            | Self::AwaitConfirmation
+            | Self::AwaitReadiness
+            | Self::AwaitHoldTime(_)
+            | Self::AwaitOperator
+            | Self::AwaitWindow
+            | Self::RateLimited(_) => None,
+        }
+    }
+
+    /// Whether a switchover has just been started, or an internal timer may soon start one.
+    pub fn is_pending(self) -> bool {
+        matches!(
+            self,
+            Self::AwaitConfirmation | Self::StayIsolated | Self::Stranded
+        ) || self.switchover_reason(false).is_some()
+    }
+
+    /// The time after which a hold time or a rate limit ends.
+    pub const fn remaining_time(self) -> Option<Duration> {
+        let (Self::AwaitHoldTime(left) | Self::RateLimited(left)) = self else {
+            return None;
+        };
+        Some(left)
+    }
 }
 
 impl fmt::Display for NextAction {

@@ -224,17 +224,3 @@ fn decision_changes_are_reported_once_ignoring_countdowns() {
         "{reports:?}"
     );
 }
-
-#[test]
-fn next_deadline_is_the_later_of_election_grace_and_hold_time() {
-    let mut watch = Harness::with_survive_policy();
-    assert_eq!(watch.machine.next_deadline(), None);
-    watch.run_for(&silent(), SAMPLE_INTERVAL);
-    assert_eq!(watch.machine.next_deadline(), Some(at(100) + HOLD));
-    let mut watch = Harness::new(QuorumLossPolicy::Freeze);
-    watch.run_for(&silent(), SAMPLE_INTERVAL);
-    assert_eq!(
-        watch.machine.next_deadline(),
-        Some(at(100) + ELECTION_GRACE)
-    );
-}

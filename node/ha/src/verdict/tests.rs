@@ -104,6 +104,10 @@ fn peer(facts: &mut PairFacts) -> &mut PeerFacts {
     facts.peer.as_mut().unwrap()
 }
 
+fn witness(facts: &mut PairFacts) -> &mut WitnessFacts {
+    facts.witness.as_mut().unwrap()
+}
+
 pub(crate) fn report(facts: &mut PairFacts) -> &mut NodeFacts {
     peer(facts).report.as_mut().unwrap()
 }
@@ -243,18 +247,12 @@ fn each_minor_fault_fails_its_check_and_gives_degraded() {
         (|facts| facts.links[1].up = false, Check::HaLinks),
         (|facts| facts.links[0].peer_receives = false, Check::HaLinks),
         (|facts| facts.links[0].loss_percent = 40, Check::HaLinks),
-        (
-            |facts| facts.witness.as_mut().unwrap().last_seen_ago = None,
-            Check::Witness,
-        ),
+        (|facts| witness(facts).last_seen_ago = None, Check::Witness),
         (
             |facts| facts.witness.as_mut().unwrap().last_seen_ago = Some(Duration::from_secs(9)),
             Check::Witness,
         ),
-        (
-            |facts| facts.witness.as_mut().unwrap().votes = false,
-            Check::Witness,
-        ),
+        (|facts| witness(facts).votes = false, Check::Witness),
         (
             |facts| report(facts).has_waiting_candidates = true,
             Check::Candidates,

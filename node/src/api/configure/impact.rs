@@ -1,6 +1,6 @@
 //! Describes how a proposed configuration would affect the running router.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use config::Valid;
 use config::valid::{Node, Router, SessionRecovery};
@@ -189,9 +189,21 @@ fn changed_names<T: PartialEq>(
     both: [impl Iterator<Item = T>; 2],
     name: impl Fn(&T) -> String,
 ) -> BTreeSet<String> {
-    let [old, new] = both.map(|things| {
+    // Most lists are nearly equal, so their common start and end are skipped before any name is built.
+    let [mut old, mut new] = both.map(Iterator::collect::<VecDeque<_>>);
+    while !old.is_empty() && old.front() == new.front() {
+        old.pop_front();
+        new.pop_front();
+    }
+    while !old.is_empty() && old.back() == new.back() {
+        old.pop_back();
+        new.pop_back();
+    }
+    let [old, new] = [old, new].map(|things| {
         let mut by_name = BTreeMap::<_, Vec<_>>::new();
-        things.for_each(|thing| by_name.entry(name(&thing)).or_default().push(thing));
+        for thing in things {
+            by_name.entry(name(&thing)).or_default().push(thing);
+        }
         by_name
     });
     old.keys()
@@ -210,5 +222,25 @@ fn format_names(names: &BTreeSet<String>) -> String {
     match names.len().saturating_sub(MAX_LISTED_NAMES) {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_names_lists_added_removed_and_changed_items_but_not_moved_ones() {
+        let changed = |old: &str, new: &str| {
+            let names = changed_names([old, new].map(str::split_whitespace), |it| {
+                it[..1].to_owned()
+            });
+            names.into_iter().collect::<String>()
+        };
+        assert_eq!(changed("a1 b1 c1", "a1 b1 c1"), "");
+        assert_eq!(changed("a1 b1 c1 d1", "a1 c1 b1 d1"), "");
+        assert_eq!(changed("a1 b1 c1 d1", "a1 b2 d1 e1"), "bce");
+        assert_eq!(changed("a1 a1", "a1"), "a");
+        assert_eq!(changed("", "a1"), "a");
     }
 }

@@ -9,12 +9,6 @@ use types::Giid;
 
 use crate::status::NodeView;
 
-pub(super) fn refusal(reason: impl Display) -> ApiError {
-    ApiError::Refused {
-        reason: reason.to_string(),
-    }
-}
-
 /// `value` or its default, if it is in `range`.
 pub(super) fn number<T>(
     what: &str,
@@ -27,7 +21,7 @@ where
 {
     let value = value.map_or(Some(default), |it| T::try_from(it).ok());
     value.filter(|it| range.contains(it)).ok_or_else(|| {
-        refusal(format!(
+        ApiError::refused(format!(
             "{what} must be from {} to {}",
             range.start(),
             range.end()
@@ -45,7 +39,7 @@ pub(super) fn unicast(text: &str) -> Result<IpAddr, ApiError> {
     text.parse()
         .ok()
         .filter(is_unicast)
-        .ok_or_else(|| refusal(format!("'{text}' is not a routable unicast IP address")))
+        .ok_or_else(|| ApiError::refused(format!("'{text}' is not a routable unicast IP address")))
 }
 
 /// An optional address of `destination`'s family.
@@ -54,9 +48,9 @@ pub(super) fn same_family(
     destination: IpAddr,
 ) -> Result<Option<IpAddr>, ApiError> {
     match text.map(unicast).transpose()? {
-        Some(address) if address.is_ipv4() != destination.is_ipv4() => Err(refusal(format!(
-            "{address} and {destination} are of different address families"
-        ))),
+        Some(address) if address.is_ipv4() != destination.is_ipv4() => Err(ApiError::refused(
+            format!("{address} and {destination} are of different address families"),
+        )),
         address => Ok(address),
     }
 }
@@ -68,7 +62,7 @@ pub(super) fn interface(view: &NodeView, name: &str) -> Result<Giid, ApiError> {
         .iter()
         .find(|it| it.plan.name.as_str() == name);
     found.map(|it| it.plan.giid).ok_or_else(|| {
-        refusal(format!(
+        ApiError::refused(format!(
             "this node has no network-interface '{name}'; see 'tandem show interfaces'"
         ))
     })

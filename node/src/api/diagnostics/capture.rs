@@ -9,7 +9,7 @@ use ops::ApiError;
 use parking_lot::Mutex;
 use proto::ops::{CaptureReply, ReadCaptureRequest, StartCaptureRequest};
 
-use super::arguments::{interface, number, refusal};
+use super::arguments::{interface, number};
 use super::filter;
 use crate::status::NodeView;
 
@@ -62,12 +62,12 @@ impl CaptureSlot {
         let mut slot = self.0.lock();
         drop(slot.take_if(|(_, capture)| capture.idle_time() > REPLACEABLE));
         if slot.is_some() {
-            return Err(refusal(CaptureError::Busy));
+            return Err(ApiError::refused(CaptureError::Busy));
         }
         let id = view.unix_string(view.clock.now());
         *slot = Some((
             id.clone(),
-            Capture::start(&view.data_plane, options).map_err(refusal)?,
+            Capture::start(&view.data_plane, options).map_err(ApiError::refused)?,
         ));
         Ok(CaptureReply {
             id,
@@ -88,7 +88,7 @@ impl CaptureSlot {
 
     fn take_part(&self, request: &ReadCaptureRequest) -> Result<CaptureReply, ApiError> {
         let mut slot = self.0.lock();
-        let (_, capture) = slot.as_ref().filter(|(id, _)| *id == request.id).ok_or_else(|| refusal("no capture has this ID: it was read to its end or replaced, or the node restarted"))?;
+        let (_, capture) = slot.as_ref().filter(|(id, _)| *id == request.id).ok_or_else(|| ApiError::refused("no capture has this ID: it was read to its end or replaced, or the node restarted"))?;
         if request.stop {
             capture.stop();
         }

@@ -8,8 +8,6 @@ use ops::ApiError;
 use tokio::process::Command;
 use wire::capture::Filter;
 
-use super::arguments::refusal;
-
 const MAX_BYTES: usize = 2048;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -18,7 +16,7 @@ pub(super) async fn compile(expression: &str) -> Result<Filter, ApiError> {
         return Ok(Filter::default());
     }
     if expression.len() > MAX_BYTES {
-        return Err(refusal(format!(
+        return Err(ApiError::refused(format!(
             "the filter is longer than {MAX_BYTES} bytes"
         )));
     }
@@ -26,7 +24,7 @@ pub(super) async fn compile(expression: &str) -> Result<Filter, ApiError> {
         .split(|it: char| !it.is_ascii_alphanumeric())
         .any(|word| word == "vlan")
     {
-        return Err(refusal(
+        return Err(ApiError::refused(
             "filters see untagged frames: select a VLAN by its network-interface",
         ));
     }
@@ -38,21 +36,23 @@ pub(super) async fn compile(expression: &str) -> Result<Filter, ApiError> {
         .kill_on_drop(true);
     let output = tokio::time::timeout(TIMEOUT, tcpdump.output()).await;
     match output.map_err(|_| {
-        refusal("tcpdump did not compile the filter in time; use addresses instead of host names")
+        ApiError::refused(
+            "tcpdump did not compile the filter in time; use addresses instead of host names",
+        )
     })? {
         Ok(output) if output.status.success() => {
-            Filter::parse(&String::from_utf8_lossy(&output.stdout)).map_err(refusal)
+            Filter::parse(&String::from_utf8_lossy(&output.stdout)).map_err(ApiError::refused)
         }
-        Ok(output) => Err(refusal(format!(
+        Ok(output) => Err(ApiError::refused(format!(
             "invalid filter: {}; see pcap-filter(7)",
             String::from_utf8_lossy(&output.stderr)
                 .trim()
                 .trim_start_matches("tcpdump: ")
         ))),
-        Err(error) if error.kind() == ErrorKind::NotFound => Err(refusal(
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(ApiError::refused(
             "a filter needs tcpdump on the node: install it, or capture without a filter",
         )),
-        Err(error) => Err(refusal(format!(
+        Err(error) => Err(ApiError::refused(format!(
             "cannot run tcpdump to compile the filter: {error}"
         ))),
     }

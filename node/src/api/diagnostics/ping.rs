@@ -14,7 +14,8 @@ use types::{Hop, Name};
 use wire::build::PingOptions;
 use wire::icmp::ErrorKind;
 
-use super::arguments::{interface, number, refusal, same_family, unicast};
+use super::arguments::{interface, number, same_family, unicast};
+use crate::process::format::refused;
 use crate::status::NodeView;
 
 /// The latest start of a request, so that the call ends within the API's time limit.
@@ -43,7 +44,7 @@ impl Series {
             10..=10_000,
         )?);
         if interval * (count - 1) > MAX_SPAN {
-            return Err(refusal(format!(
+            return Err(ApiError::refused(format!(
                 "all requests must start within {MAX_SPAN:?}: lower the count or the interval"
             )));
         }
@@ -119,13 +120,11 @@ pub(super) async fn from_host(
         request.dont_fragment,
     )?;
     let destination = unicast(&request.destination)?;
-    let source = match (
-        same_family(request.source.as_deref(), destination)?,
-        &request.tenant,
-    ) {
+    let source = same_family(request.source.as_deref(), destination)?;
+    let source = match (source, &request.tenant) {
         (Some(source), _) => source,
         (None, Some(tenant)) => source_of(view, tenant, destination)?,
-        (None, None) => return Err(refusal("service-ping needs a source address or a tenant")),
+        (None, None) => return Err(refused("service-ping needs a source address or a tenant")),
     };
     let flow = TraceRequest {
         source: source.to_string(),
@@ -133,16 +132,17 @@ pub(super) async fn from_host(
         source_port: Some(PingHandle::ID.into()),
         ..TraceRequest::default()
     };
-    let flow = ops::TracedFlow::try_from(&flow).map_err(refusal)?;
+    let flow = ops::TracedFlow::try_from(&flow).map_err(ApiError::refused)?;
     let decision = crate::status::trace::trace(view, flow, None).await?;
     if decision.verdict == "local" {
-        return Err(refusal(forwarding::PingError::NotAHost(destination)));
+        let error = forwarding::PingError::NotAHost(destination);
+        return Err(ApiError::refused(error));
     }
     if let Some(tenant) = request
         .tenant
         .filter(|it| Some(it) != decision.tenant.as_ref())
     {
-        return Err(refusal(format!(
+        return Err(ApiError::refused(format!(
             "{source} does not belong to tenant {tenant}; see 'tandem trace'"
         )));
     }
@@ -150,16 +150,12 @@ pub(super) async fn from_host(
     if decision.verdict == "forward" {
         check_active(view, &decision)?;
         let origin = EchoOrigin::Host(interface(view, &decision.ingress)?);
-        probes = series
-            .run(
-                view,
-                EchoPath {
-                    source,
-                    destination,
-                    origin,
-                },
-            )
-            .await?;
+        let path = EchoPath {
+            source,
+            destination,
+            origin,
+        };
+        probes = series.run(view, path).await?;
     }
     Ok(PingReply {
         interface: decision.egress.clone().unwrap_or_default(),
@@ -173,7 +169,7 @@ pub(super) async fn from_host(
 fn check_active(view: &NodeView, decision: &TraceReply) -> Result<(), ApiError> {
     for name in decision.egress.iter().chain([&decision.ingress]) {
         if interface(view, name).is_ok_and(|it| !view.data_plane.punt().is_active(it)) {
-            return Err(refusal(format!(
+            return Err(ApiError::refused(format!(
                 "this node is not active on {name}: run service-ping on the active node"
             )));
         }
@@ -212,7 +208,7 @@ fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAdd
             return Ok(source);
         }
     }
-    Err(refusal(format!(
+    Err(ApiError::refused(format!(
         "found no connected subnet of tenant '{tenant}' in that address family: name a source address"
     )))
 }
@@ -233,7 +229,7 @@ pub(super) fn route(
         .data_plane
         .ping()
         .route(destination, source, via)
-        .map_err(refusal)?;
+        .map_err(ApiError::refused)?;
     Ok((
         EchoPath {
             source,
@@ -272,7 +268,7 @@ pub(super) async fn echo(
         .ping()
         .echo(path, options, timeout)
         .await
-        .map_err(refusal)?
+        .map_err(ApiError::refused)?
     {
         EchoOutcome::Response(response, rtt) => (response, rtt),
         EchoOutcome::Timeout => return Ok(unanswered("timeout")),

@@ -1,7 +1,7 @@
 //! Drops candidates: configurations that were superseded when a partition ended.
 
-use ops::ApiError;
-use proto::ops::DropCandidatesReply;
+use ops::{ApiError, CallContext, Handler};
+use proto::ops::{DropCandidatesReply, DropCandidatesRequest};
 use raft::ProposeError;
 use raft_state::{ControlCommand, ControlOutcome};
 use types::Name;
@@ -9,36 +9,40 @@ use types::Name;
 use crate::api::Api;
 
 /// Drops the named candidates in order, and stops at the first failure.
-pub(crate) async fn drop_candidates(
-    ctx: &Api,
-    names: Vec<String>,
-) -> Result<DropCandidatesReply, ApiError> {
-    for (done, name) in names.iter().enumerate() {
-        if names.iter().take(done).any(|before| before == name) {
-            continue;
+impl Handler<DropCandidatesRequest> for Api {
+    async fn handle(
+        &self,
+        request: DropCandidatesRequest,
+        _: &CallContext,
+    ) -> Result<DropCandidatesReply, ApiError> {
+        let names = request.names;
+        for (done, name) in names.iter().enumerate() {
+            if names.iter().take(done).any(|before| before == name) {
+                continue;
+            }
+            let (why, is_outcome_unknown) = match drop_candidate(self, name.as_str().into()).await {
+                Ok(ControlOutcome::CandidateDropped) => continue,
+                Ok(other) => (other.to_string(), false),
+                Err(error) => (
+                    error.to_string(),
+                    matches!(error, ProposeError::Unknown { .. }),
+                ),
+            };
+            let reason = match names.get(..done) {
+                None | Some([]) => why,
+                Some(dropped) => format!("{why}; already dropped: {}", dropped.join(", ")),
+            };
+            return Err(if is_outcome_unknown {
+                ApiError::OutcomeUnknown { reason }
+            } else {
+                ApiError::Refused { reason }
+            });
         }
-        let (why, is_outcome_unknown) = match drop_candidate(ctx, name.as_str().into()).await {
-            Ok(ControlOutcome::CandidateDropped) => continue,
-            Ok(other) => (other.to_string(), false),
-            Err(error) => (
-                error.to_string(),
-                matches!(error, ProposeError::Unknown { .. }),
-            ),
-        };
-        let reason = match names.get(..done) {
-            None | Some([]) => why,
-            Some(dropped) => format!("{why}; already dropped: {}", dropped.join(", ")),
-        };
-        return Err(if is_outcome_unknown {
-            ApiError::OutcomeUnknown { reason }
-        } else {
-            ApiError::Refused { reason }
-        });
+        Ok(DropCandidatesReply {
+            names,
+            ..DropCandidatesReply::default()
+        })
     }
-    Ok(DropCandidatesReply {
-        names,
-        ..DropCandidatesReply::default()
-    })
 }
 
 async fn drop_candidate(ctx: &Api, name: Name) -> Result<ControlOutcome, ProposeError> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ::ha::verdict::Check;
 use ::vrrp::{GroupStatus, SIMULATED_FAILURE_INTERVALS};
-use ops::{ApiError, Drill, DrillKind};
-use proto::ops::DrillReply;
+use ops::{ApiError, CallContext, Drill, DrillKind, Handler};
+use proto::ops::{DrillReply, DrillRequest};
 use tokio::sync::oneshot;
 
 use super::switchover::{
@@ -14,7 +14,7 @@ use super::switchover::{
 };
 use crate::api::Api;
 use crate::process::format::micros;
-use crate::redundancy::drill::{DrillRequest, Scenario};
+use crate::redundancy::drill::{self, Scenario};
 use crate::roles::switchover::Role;
 use crate::status::NodeView;
 use crate::status::ha::await_role_status;
@@ -25,65 +25,68 @@ const MAX_DETECTION_TIME: Duration = Duration::from_secs(8);
 
 /// Runs a failover drill, which moves the active role to the peer and back. The drill continues if the future is
 /// dropped.
-pub(crate) async fn run_drill(
-    ctx: &Api,
-    request: Drill,
-    by: String,
-) -> Result<DrillReply, ApiError> {
-    let role = single_group(&ctx.view, request.group.as_deref())?;
-    if role.is_temporarily_active() {
-        return Err(refused(
-            "a drill started on the other node is in progress".to_owned(),
-        ));
+impl Handler<DrillRequest> for Api {
+    async fn handle(
+        &self,
+        request: DrillRequest,
+        call: &CallContext,
+    ) -> Result<DrillReply, ApiError> {
+        let request = Drill::try_from(request).map_err(ApiError::invalid)?;
+        let role = single_group(&self.view, request.group.as_deref())?;
+        if role.is_temporarily_active() {
+            return Err(ApiError::refused(
+                "a drill started on the other node is in progress",
+            ));
+        }
+        let guard = lock_role_change(self)?;
+        let switchover = plan_switchover(&self.view, role, false).map_err(without_force_option)?;
+        let status = role.redundancy.status();
+        check_peer_keeps_role(&status).map_err(without_force_option)?;
+        let scenario = drill_scenario(&self.view, &request.kind, &status)?;
+        let sessions_before = self.view.data_plane.status().counts().sessions;
+        let request = drill::DrillRequest {
+            role: switchover.role,
+            to: switchover.to,
+            scenario,
+            loss_limit_percent: request.loss_limit_percent,
+            by: call.caller.to_string(),
+            _role_change_guard: guard,
+        };
+        let (reply, ended) = oneshot::channel();
+        let stopped = || ApiError::NotRunning { part: "drill" };
+        self.drills.offer((request, reply)).map_err(|_| stopped())?;
+        let metrics = ended.await.map_err(|_| stopped())?;
+        let metrics = metrics.map_err(|error| ApiError::refused(&error))?;
+        await_role_status(&self.view).await;
+        Ok(DrillReply {
+            to: self.view.site.name(switchover.to),
+            taken_after_us: micros(metrics.taken_after.unwrap_or_default()),
+            returned_after_us: micros(metrics.returned_after),
+            away_ms: crate::process::format::millis(metrics.peer_active_for),
+            sessions_before,
+            sessions_after: self.view.data_plane.status().counts().sessions,
+            // This drill may have resolved a warning about earlier drills, so omit that check.
+            checks: switchover
+                .checks
+                .into_iter()
+                .filter(|it| it.name != Check::Drill.as_str())
+                .collect(),
+            played_dead: scenario == Scenario::NodeFailure,
+            lost_link: match scenario {
+                Scenario::LinkFailure(interface) => Some(self.view.interface_name(interface)),
+                Scenario::Switchover | Scenario::NodeFailure => None,
+            },
+            loss_percent: metrics.loss.map(|loss| loss.percent.into()),
+            ..DrillReply::default()
+        })
     }
-    let guard = lock_role_change(ctx)?;
-    let switchover = plan_switchover(&ctx.view, role, false).map_err(without_force_option)?;
-    let status = role.redundancy.status();
-    check_peer_keeps_role(&status).map_err(without_force_option)?;
-    let scenario = drill_scenario(&ctx.view, &request.kind, &status)?;
-    let sessions_before = ctx.view.data_plane.status().counts().sessions;
-    let request = DrillRequest {
-        role: switchover.role,
-        to: switchover.to,
-        scenario,
-        loss_limit_percent: request.loss_limit_percent,
-        by,
-        _role_change_guard: guard,
-    };
-    let (reply, ended) = oneshot::channel();
-    let stopped = || ApiError::NotRunning { part: "drill" };
-    ctx.drills.offer((request, reply)).map_err(|_| stopped())?;
-    let metrics = ended.await.map_err(|_| stopped())?;
-    let metrics = metrics.map_err(|error| refused(error.to_string()))?;
-    await_role_status(&ctx.view).await;
-    Ok(DrillReply {
-        to: ctx.view.site.name(switchover.to),
-        taken_after_us: micros(metrics.taken_after.unwrap_or_default()),
-        returned_after_us: micros(metrics.returned_after),
-        away_ms: crate::process::format::millis(metrics.peer_active_for),
-        sessions_before,
-        sessions_after: ctx.view.data_plane.status().counts().sessions,
-        // This drill may have resolved a warning about earlier drills, so omit that check.
-        checks: switchover
-            .checks
-            .into_iter()
-            .filter(|it| it.name != Check::Drill.as_str())
-            .collect(),
-        played_dead: scenario == Scenario::NodeFailure,
-        lost_link: match scenario {
-            Scenario::LinkFailure(interface) => Some(ctx.view.interface_name(interface)),
-            Scenario::Switchover | Scenario::NodeFailure => None,
-        },
-        loss_percent: metrics.loss.map(|loss| loss.percent.into()),
-        ..DrillReply::default()
-    })
 }
 
 /// Selects the one redundancy group for a drill. Fails if several are active and none is named.
 fn single_group<'a>(ctx: &'a NodeView, group: Option<&str>) -> Result<&'a Role, ApiError> {
     match selected_groups(ctx, group)?.as_slice() {
         [role] => Ok(role),
-        several => Err(refused(format!(
+        several => Err(ApiError::refused(format!(
             "this node is active for {}: name one of them with --group",
             group_names(several.iter().copied())
         ))),
@@ -101,7 +104,7 @@ fn drill_scenario(
         DrillKind::NodeFailure
             if status.interval * SIMULATED_FAILURE_INTERVALS > MAX_DETECTION_TIME =>
         {
-            Err(refused(format!(
+            Err(ApiError::refused(format!(
                 "with an advertisement every {:?} failure detection takes too long: lower advertisement-interval to \
                  {:?}, or less, or try '--kind switchover'",
                 status.interval,
@@ -118,7 +121,7 @@ fn drill_scenario(
             };
             let found = interfaces.find(|giid| is_meant(*giid));
             found.map(Scenario::LinkFailure).ok_or_else(|| {
-                refused(format!(
+                ApiError::refused(format!(
                     "redundancy-group {} has no such interface; it has {}",
                     status.group,
                     interfaces_of(ctx, status).join(", ")
@@ -128,15 +131,12 @@ fn drill_scenario(
     }
 }
 
-const fn refused(reason: String) -> ApiError {
-    ApiError::Refused { reason }
-}
-
 /// Converts `NeedsForce` to `Refused`, because a drill cannot be forced.
 fn without_force_option(error: ApiError) -> ApiError {
     match error {
         ApiError::NeedsForce { reason } => ApiError::Refused { reason },
-        other @ (ApiError::NotRunning { .. }
+        other @ (ApiError::Invalid { .. }
+        | ApiError::NotRunning { .. }
         | ApiError::TimedOut { .. }
         | ApiError::NotYetAvailable { .. }
         | ApiError::Refused { .. }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use ha::verdict::Quorum;
-use ops::{ApiError, QuorumRecovery};
-use proto::ops::LineageReply;
+use ops::{ApiError, CallContext, Handler};
+use proto::ops::{LineageReply, SurviveClusterRequest, ThawClusterRequest};
 use raft_state::ForcedQuorumReason;
 use types::Name;
 
@@ -17,20 +17,53 @@ use crate::status::quorum::{describe_missing_entries, has_quorum, unreachable_wi
 /// Maximum wait, after a forced quorum, for both Raft groups to have a leader and for the status to show that.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How an operator recovers from a lost quorum.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum QuorumRecovery {
+    /// Force a quorum, provided that the peer is unreachable on all paths.
+    ForceQuorum,
+    /// Force a quorum even if the peer is reachable.
+    ForceQuorumDespitePeer,
+    /// Unfreeze a frozen node. The operator confirms that the peer is off.
+    Unfreeze,
+}
+
+impl Handler<SurviveClusterRequest> for Api {
+    async fn handle(
+        &self,
+        request: SurviveClusterRequest,
+        call: &CallContext,
+    ) -> Result<LineageReply, ApiError> {
+        let recovery = if request.force {
+            QuorumRecovery::ForceQuorumDespitePeer
+        } else {
+            QuorumRecovery::ForceQuorum
+        };
+        force_quorum(self, recovery, call.caller.to_string()).await
+    }
+}
+
+impl Handler<ThawClusterRequest> for Api {
+    async fn handle(
+        &self,
+        _: ThawClusterRequest,
+        call: &CallContext,
+    ) -> Result<LineageReply, ApiError> {
+        force_quorum(self, QuorumRecovery::Unfreeze, call.caller.to_string()).await
+    }
+}
+
 /// Forces quorum on this node, unless a safety check fails that the operator has not overridden.
-pub(crate) async fn force_quorum(
+async fn force_quorum(
     ctx: &Api,
     request: QuorumRecovery,
     by: String,
 ) -> Result<LineageReply, ApiError> {
     let reason = check_recovery(&ctx.view, request)?;
-    let refused = |error: raft::ForceQuorumError| ApiError::Refused {
-        reason: error.to_string(),
-    };
     let mut verdict = ctx.view.verdict.clone();
     verdict.mark_unchanged();
     let cluster_generation = ctx.view.cluster.control.force_quorum(reason, by).await;
-    let cluster_generation = cluster_generation.map_err(refused)?;
+    let cluster_generation = cluster_generation.map_err(ApiError::refused)?;
     // Wait for the status to update, so that the next query shows the result.
     let is_settled = |verdict: &HealthSnapshot| {
         let pair = verdict.pair.as_ref();
@@ -84,25 +117,21 @@ fn check_recovery(ctx: &NodeView, request: QuorumRecovery) -> Result<ForcedQuoru
             Ok(ForcedQuorumReason::Operator)
         }
         (QuorumRecovery::ForceQuorum, Some(reason)) => Err(ApiError::NeedsForce { reason }),
-        (QuorumRecovery::Unfreeze, Some(peer_seen)) if is_on => Err(ApiError::Refused {
-            reason: format!("{peer_seen}: it is still running"),
-        }),
-        (QuorumRecovery::Unfreeze, Some(majority)) => Err(ApiError::Refused {
-            reason: format!(
-                "{majority}. If you are sure that the others are down, run 'tandem request cluster force-quorum \
+        (QuorumRecovery::Unfreeze, Some(peer_seen)) if is_on => Err(ApiError::refused(format!(
+            "{peer_seen}: it is still running"
+        ))),
+        (QuorumRecovery::Unfreeze, Some(majority)) => Err(ApiError::refused(format!(
+            "{majority}. If you are sure that the others are down, run 'tandem request cluster force-quorum \
                  --force'"
-            ),
-        }),
+        ))),
         (QuorumRecovery::Unfreeze, None) => match &view.verdict {
             ha::quorum_policy::QuorumDecision::Frozen => Ok(ForcedQuorumReason::Unfreeze),
             other @ (ha::quorum_policy::QuorumDecision::HasQuorum
             | ha::quorum_policy::QuorumDecision::Waiting(_)
-            | ha::quorum_policy::QuorumDecision::Forcing) => Err(ApiError::Refused {
-                reason: format!(
-                    "this node is not frozen: it is {other}. If the other node is down, run 'tandem request cluster \
+            | ha::quorum_policy::QuorumDecision::Forcing) => Err(ApiError::refused(format!(
+                "this node is not frozen: it is {other}. If the other node is down, run 'tandem request cluster \
                      force-quorum'"
-                ),
-            }),
+            ))),
         },
     }
 }
@@ -114,11 +143,7 @@ fn check_recovery_without_peer(
 ) -> Result<ForcedQuorumReason, ApiError> {
     let (members, _) = ctx.cluster.control.roster();
     let has_others = members.iter().any(|member| member.id != ctx.site.id);
-    let refused = |reason: &str| {
-        Err(ApiError::Refused {
-            reason: reason.to_owned(),
-        })
-    };
+    let refused = |reason: &str| Err(ApiError::refused(reason));
     match request {
         QuorumRecovery::ForceQuorum | QuorumRecovery::ForceQuorumDespitePeer if has_others => {
             Ok(ForcedQuorumReason::Operator)

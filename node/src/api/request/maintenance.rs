@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ops::{ApiError, MaintenanceAction};
-use proto::ops::MaintenanceReply;
+use ops::{ApiError, CallContext, Handler};
+use proto::ops::{MaintenanceReply, MaintenanceRequest};
 use raft_state::{ControlCommand, Maintenance, MaintenanceWindows};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, SwitchoverReason};
@@ -17,57 +17,65 @@ use crate::status::NodeView;
 /// Maximum wait for a committed maintenance change to show in this node's state and status.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts or ends this node's maintenance for user `by`. On start, an active node hands its roles to the peer.
-pub(crate) async fn set_maintenance(
-    ctx: &Api,
-    request: MaintenanceAction,
-    by: String,
-) -> Result<MaintenanceReply, ApiError> {
-    let MaintenanceAction::Start { time, why, force } = request else {
-        commit_maintenance(ctx, None).await?;
-        await_maintenance_status(&ctx.view, false).await;
-        return Ok(MaintenanceReply::default());
-    };
-    let time = crate::process::format::millis(time);
-    if !(1..=MaintenanceWindows::MAX_DURATION_MS).contains(&time) {
-        let reason = "maintenance lasts for seven days at most".to_owned();
-        return Err(ApiError::Refused { reason });
-    }
-    if why.len() > MaintenanceWindows::MAX_TEXT_BYTES || why.contains(ops::is_nonprinting) {
-        // The reason is shown on other operators' terminals.
-        let reason = format!(
-            "the reason must be one line of at most {} bytes",
-            MaintenanceWindows::MAX_TEXT_BYTES
-        );
-        return Err(ApiError::Refused { reason });
-    }
-    let (switchovers, _turn) = plan_switchovers(ctx, force)?;
-    tracing::info!(by, why, time, "maintenance started");
-    let now = ctx.view.clock.unix_millis();
-    let started = ctx.view.clock.now();
-    commit_maintenance(
-        ctx,
-        Some(Maintenance {
-            started_unix_ms: now,
-            until_unix_ms: now + time,
-            by,
+/// Starts or ends this node's maintenance. On start, an active node hands its roles to the peer.
+impl Handler<MaintenanceRequest> for Api {
+    async fn handle(
+        &self,
+        request: MaintenanceRequest,
+        call: &CallContext,
+    ) -> Result<MaintenanceReply, ApiError> {
+        let MaintenanceRequest {
+            end,
+            time_ms: time,
             why,
-        }),
-    )
-    .await?;
-    let mut reply = MaintenanceReply {
-        until_unix_ms: Some(now + time),
-        ..MaintenanceReply::default()
-    };
-    for switchover in switchovers {
-        reply = hand_over_for_maintenance(ctx, switchover, started, reply).await?;
+            force,
+        } = request;
+        if end {
+            commit_maintenance(self, None).await?;
+            await_maintenance_status(&self.view, false).await;
+            return Ok(MaintenanceReply::default());
+        }
+        if !(1..=MaintenanceWindows::MAX_DURATION_MS).contains(&time) {
+            let reason = "maintenance lasts for seven days at most".to_owned();
+            return Err(ApiError::Refused { reason });
+        }
+        if why.len() > MaintenanceWindows::MAX_TEXT_BYTES || why.contains(ops::is_nonprinting) {
+            // The reason is shown on other operators' terminals.
+            let reason = format!(
+                "the reason must be one line of at most {} bytes",
+                MaintenanceWindows::MAX_TEXT_BYTES
+            );
+            return Err(ApiError::Refused { reason });
+        }
+        let (switchovers, _turn) = plan_switchovers(self, force)?;
+        let by = call.caller.to_string();
+        tracing::info!(by, why, time, "maintenance started");
+        let now = self.view.clock.unix_millis();
+        let started = self.view.clock.now();
+        commit_maintenance(
+            self,
+            Some(Maintenance {
+                started_unix_ms: now,
+                until_unix_ms: now + time,
+                by,
+                why,
+            }),
+        )
+        .await?;
+        let mut reply = MaintenanceReply {
+            until_unix_ms: Some(now + time),
+            ..MaintenanceReply::default()
+        };
+        for switchover in switchovers {
+            reply = hand_over_for_maintenance(self, switchover, started, reply).await?;
+        }
+        if self.view.site.peer().is_none() {
+            await_another_router(self, started, force).await?;
+        }
+        reply.still_active = self.view.roles.is_active();
+        await_maintenance_status(&self.view, true).await;
+        Ok(reply)
     }
-    if ctx.view.site.peer().is_none() {
-        await_another_router(ctx, started, force).await?;
-    }
-    reply.still_active = ctx.view.roles.is_active();
-    await_maintenance_status(&ctx.view, true).await;
-    Ok(reply)
 }
 
 /// Waits for another VRRP router to preempt this one, which takes three advertisement intervals. If none does, ends the
@@ -95,9 +103,7 @@ async fn await_another_router(ctx: &Api, started: Instant, force: bool) -> Resul
 async fn await_maintenance_status(ctx: &NodeView, in_maintenance: bool) {
     let mut verdict = ctx.verdict.clone();
     let is_seen = verdict.wait_for(|verdict| verdict.judgement.is_maintenance() == in_maintenance);
-    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_seen)
-        .await
-        .is_ok();
+    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_seen).await;
 }
 
 /// Hands one active role to the peer for maintenance. Keeps the role if the peer is not ready or has fewer working
@@ -137,9 +143,7 @@ fn plan_switchovers(
     if ctx.view.roles.first().is_none() {
         let reason = "this router shares no addresses with another node: set 'maintenance-mode' in the configuration \
          instead";
-        return Err(ApiError::Refused {
-            reason: reason.to_owned(),
-        });
+        return Err(ApiError::refused(reason));
     }
     if !force {
         check_peer_not_in_maintenance(&ctx.view)?;
@@ -207,9 +211,6 @@ async fn commit_maintenance(ctx: &Api, window: Option<Maintenance>) -> Result<()
     let now = ctx.view.clock.unix_millis();
     let is_known = committed
         .wait_for(|state| state.maintenance_windows().active_for(node, now).is_some() == begins);
-    // Drop the watch guard immediately: holding it blocks state updates.
-    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_known)
-        .await
-        .is_ok();
+    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_known).await;
     Ok(())
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ::ha::verdict::{Check, CheckFailure};
 use ::vrrp::GroupStatus;
-use ops::{ApiError, SwitchOver};
-use proto::ops::{FailedCheck, SwitchoverReply};
+use ops::{ApiError, CallContext, Handler};
+use proto::ops::{FailedCheck, SwitchoverReply, SwitchoverRequest};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, NodeId, PeerState, SwitchoverReason};
 
@@ -37,43 +37,46 @@ pub(crate) struct Switchover {
 }
 
 /// Hands the active role of the selected groups to the peer. A dry run only reports the checks.
-pub(crate) async fn switch_over(
-    ctx: &Api,
-    request: SwitchOver,
-    by: String,
-) -> Result<SwitchoverReply, ApiError> {
-    let _turn = lock_role_change(ctx)?;
-    let mut switchovers = Vec::new();
-    for role in selected_groups(&ctx.view, request.group.as_deref())? {
-        let switchover = plan_switchover(&ctx.view, role, request.force)?;
-        if !request.force {
-            check_peer_keeps_role(&switchover.role.redundancy.status())?;
+impl Handler<SwitchoverRequest> for Api {
+    async fn handle(
+        &self,
+        request: SwitchoverRequest,
+        call: &CallContext,
+    ) -> Result<SwitchoverReply, ApiError> {
+        let by = call.caller.to_string();
+        let _turn = lock_role_change(self)?;
+        let mut switchovers = Vec::new();
+        for role in selected_groups(&self.view, request.group.as_deref())? {
+            let switchover = plan_switchover(&self.view, role, request.force)?;
+            if !request.force {
+                check_peer_keeps_role(&switchover.role.redundancy.status())?;
+            }
+            switchovers.push(switchover);
         }
-        switchovers.push(switchover);
-    }
-    let mut reply = SwitchoverReply {
-        dry_run: request.dry_run,
-        sessions: ctx.view.data_plane.status().counts().sessions,
-        ..SwitchoverReply::default()
-    };
-    for switchover in switchovers {
-        reply.to = ctx.view.site.name(switchover.to);
-        if !request.dry_run {
-            tracing::info!(by, to = reply.to, group = %switchover.role.name, "switchover requested");
-            let taken = hand_over(
-                ctx,
-                &switchover,
-                ctx.view.clock.now(),
-                SwitchoverReason::Order,
-            )
-            .await;
-            let taken = taken.map_err(|error| partial_failure(error, &reply.groups))?;
-            reply.taken_after_us = reply.taken_after_us.max(Some(taken));
+        let mut reply = SwitchoverReply {
+            dry_run: request.dry_run,
+            sessions: self.view.data_plane.status().counts().sessions,
+            ..SwitchoverReply::default()
+        };
+        for switchover in switchovers {
+            reply.to = self.view.site.name(switchover.to);
+            if !request.dry_run {
+                tracing::info!(by, to = reply.to, group = %switchover.role.name, "switchover requested");
+                let taken = hand_over(
+                    self,
+                    &switchover,
+                    self.view.clock.now(),
+                    SwitchoverReason::Order,
+                )
+                .await;
+                let taken = taken.map_err(|error| partial_failure(error, &reply.groups))?;
+                reply.taken_after_us = reply.taken_after_us.max(Some(taken));
+            }
+            reply.groups.extend(self.view.roles.label(&switchover.role));
+            reply.checks = switchover.checks;
         }
-        reply.groups.extend(ctx.view.roles.label(&switchover.role));
-        reply.checks = switchover.checks;
+        Ok(reply)
     }
-    Ok(reply)
 }
 
 /// The redundancy groups that a request applies to: the named `group`, or else all that are active here. Never empty.
@@ -81,16 +84,15 @@ pub(crate) fn selected_groups<'a>(
     ctx: &'a NodeView,
     group: Option<&str>,
 ) -> Result<Vec<&'a Role>, ApiError> {
-    let refused = |reason: String| ApiError::Refused { reason };
     let first = ctx.roles.first();
-    let first = first.ok_or_else(|| refused(NO_SHARED_ADDRESSES_MESSAGE.to_owned()))?;
+    let first = first.ok_or_else(|| ApiError::refused(NO_SHARED_ADDRESSES_MESSAGE))?;
     let is_meant = |role: &&Role| group.map_or(role.is_active(), |name| role.name.as_str() == name);
     let meant: Vec<_> = ctx.roles.iter().filter(is_meant).collect();
     match group {
         _ if !meant.is_empty() => Ok(meant),
         // No group is active here. Return the first, whose check reports where it is active.
         None => Ok(vec![first]),
-        Some(_) => Err(refused(format!(
+        Some(_) => Err(ApiError::refused(format!(
             "this node runs no such redundancy-group; it has {}",
             group_names(ctx.roles.iter())
         ))),
@@ -100,9 +102,7 @@ pub(crate) fn selected_groups<'a>(
 /// Takes the lock that allows only one switchover or drill at a time. Fails if it is held.
 pub(crate) fn lock_role_change(ctx: &Api) -> Result<OwnedMutexGuard<()>, ApiError> {
     let guard = Arc::clone(&ctx.role_change_lock).try_lock_owned();
-    guard.map_err(|_taken| ApiError::Refused {
-        reason: BUSY_MESSAGE.to_owned(),
-    })
+    guard.map_err(|_taken| ApiError::refused(BUSY_MESSAGE))
 }
 
 /// Checks that `role` is active here and that the peer can take it. Without `force`, also checks that no traffic or
@@ -113,9 +113,8 @@ pub(crate) fn plan_switchover(
     force: bool,
 ) -> Result<Switchover, ApiError> {
     let status = role.redundancy.status();
-    let failover_target = failover_target(&status).map_err(|obstacle| ApiError::Refused {
-        reason: describe_obstacle(ctx, obstacle, &status),
-    })?;
+    let failover_target = failover_target(&status)
+        .map_err(|obstacle| ApiError::refused(describe_obstacle(ctx, obstacle, &status)))?;
     let failed = ctx.verdict.get().judgement.failed.clone();
     // A link that is down only on this node is a reason to switch over, not an obstacle.
     let is_reason_to_go = |failed: &CheckFailure| {
@@ -145,7 +144,6 @@ pub(crate) async fn hand_over(
     started: Instant,
     cause: SwitchoverReason,
 ) -> Result<u64, ApiError> {
-    let refused = |reason: String| ApiError::Refused { reason };
     let to = ctx.view.site.name(switchover.to);
     let outcome = switchover
         .role
@@ -158,10 +156,12 @@ pub(crate) async fn hand_over(
         SwitchoverOutcome::Taken(handover) if !switchover.role.is_active() => {
             Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
         }
-        SwitchoverOutcome::Taken(_) | SwitchoverOutcome::Returned => Err(refused(format!(
-            "node {to} did not stay active, and this node is active again; forwarding continued"
-        ))),
-        SwitchoverOutcome::ShuttingDown => Err(refused(SHUTTING_DOWN_MESSAGE.to_owned())),
+        SwitchoverOutcome::Taken(_) | SwitchoverOutcome::Returned => {
+            Err(ApiError::refused(format!(
+                "node {to} did not stay active, and this node is active again; forwarding continued"
+            )))
+        }
+        SwitchoverOutcome::ShuttingDown => Err(ApiError::refused(SHUTTING_DOWN_MESSAGE)),
         SwitchoverOutcome::Pending => Err(ApiError::OutcomeUnknown {
             reason: format!(
                 "node {to} has not taken the role within {SWITCHOVER_TIMEOUT:?}; this node is still forwarding. See \

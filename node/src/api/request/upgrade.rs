@@ -1,22 +1,36 @@
 //! `tandem cluster upgrade …`, and the version check of a commit.
 
 use config::Candidate;
-use ops::ApiError;
-use proto::ops::{UpgradeMember, UpgradeReply};
+use ops::{ApiError, CallContext, Handler};
+use proto::ops::{FinalizeUpgradeRequest, ShowUpgradeRequest, UpgradeMember, UpgradeReply};
 use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
 
+use crate::api::Api;
 use crate::api::error::api_error;
 use crate::process::format::refused;
+use crate::status::{NodeView, Query};
 
-pub(crate) async fn finalize(control: &Control) -> Result<UpgradeReply, ApiError> {
-    match control.finalize_upgrade().await {
-        Ok(status) => Ok(reply(&status)),
-        Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
-        Err(FinalizeError::Propose(error)) => Err(api_error(&error)),
+impl Query for ShowUpgradeRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<UpgradeReply, ApiError> {
+        Ok(reply(&ctx.cluster.control.upgrade_status().await))
     }
 }
 
-pub(crate) fn reply(status: &UpgradeStatus) -> UpgradeReply {
+impl Handler<FinalizeUpgradeRequest> for Api {
+    async fn handle(
+        &self,
+        _: FinalizeUpgradeRequest,
+        _: &CallContext,
+    ) -> Result<UpgradeReply, ApiError> {
+        match self.view.cluster.control.finalize_upgrade().await {
+            Ok(status) => Ok(reply(&status)),
+            Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
+            Err(FinalizeError::Propose(error)) => Err(api_error(&error)),
+        }
+    }
+}
+
+fn reply(status: &UpgradeStatus) -> UpgradeReply {
     let member = |MemberBuild { name, kind, build }: &MemberBuild| UpgradeMember {
         name: name.to_string(),
         kind: kind.as_str().to_owned(),

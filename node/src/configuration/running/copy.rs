@@ -1,10 +1,12 @@
 //! Keeps a plain-text copy of the running configuration, for recovery when no store is readable.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use identity::files;
+use runtime::actor::{Actor, Event};
+use runtime::files;
 use runtime::watch;
+use types::Instant;
 
 use super::RunningConfig;
 
@@ -13,47 +15,55 @@ pub(crate) const FILE_NAME: &str = "running.conf";
 /// Delay before retrying a failed write.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Rewrites the copy whenever the running configuration changes, until the node stops.
-pub(crate) async fn sync_copy(data_directory: PathBuf, running: watch::Receiver<RunningConfig>) {
-    let file = (data_directory.join(FILE_NAME), files::Readers::Owner);
-    let what = "the copy of the running configuration";
-    sync_file(file, what, running, |it| it.record.text.clone()).await;
+/// The actor that keeps a file equal to the output of `render` for the running configuration.
+pub(crate) struct FileWriter<R> {
+    pub(crate) file: (PathBuf, files::Readers),
+    /// Names the file in log messages.
+    pub(crate) what: &'static str,
+    pub(crate) render: R,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    /// Set after a failed write.
+    pub(crate) retry_at: Option<Instant>,
 }
 
-/// Keeps a file equal to the output of `render` for the running configuration. `what` names the file in log messages.
-pub(crate) async fn sync_file(
-    (path, readers): (PathBuf, files::Readers),
-    what: &str,
-    mut running: watch::Receiver<RunningConfig>,
-    render: impl Fn(&RunningConfig) -> String,
-) {
-    let mut has_failed = false;
-    loop {
-        let current = running.get_and_update();
-        let text = render(&current);
-        drop(current);
-        let is_there = std::fs::read(&path).is_ok_and(|bytes| bytes == text.as_bytes());
-        let written = if is_there {
+/// Creates the actor that writes the copy.
+pub(crate) fn writer(
+    data_directory: &Path,
+    running: watch::Receiver<RunningConfig>,
+) -> impl Actor + use<> {
+    FileWriter {
+        file: (data_directory.join(FILE_NAME), files::Readers::Owner),
+        what: "the copy of the running configuration",
+        render: |it: &RunningConfig| it.record.text.clone(),
+        running,
+        retry_at: None,
+    }
+}
+
+impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for FileWriter<R> {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        self.running.changed().await.ok()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    async fn handle(&mut self, _: Event<()>, now: Instant) {
+        let (path, readers) = &self.file;
+        let text = (self.render)(&self.running.get_and_update());
+        let is_current = std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
+        let written = if is_current {
             Ok(())
         } else {
-            files::replace(&path, &text, readers)
+            files::replace(path, &text, *readers)
         };
-        if let Err(error) = &written
-            && !has_failed
-        {
-            // Log only the first failure: the write is retried indefinitely.
-            tracing::warn!(%error, "cannot write {what}");
+        // Log only the first failure: the write is retried indefinitely.
+        if let (Err(error), None) = (&written, self.retry_at) {
+            tracing::warn!(%error, "cannot write {}", self.what);
         }
-        has_failed = written.is_err();
-        let changed = running.changed();
-        let ended = if has_failed {
-            let changed = tokio::time::timeout(RETRY_INTERVAL, changed).await;
-            changed.is_ok_and(|changed| changed.is_err())
-        } else {
-            changed.await.is_err()
-        };
-        if ended {
-            return;
-        }
+        self.retry_at = written.is_err().then_some(now + RETRY_INTERVAL);
     }
 }

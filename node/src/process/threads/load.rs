@@ -16,15 +16,15 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Whether an alarm window has expired since the last sample.
-    pub(super) fn is_due(&self, now: Instant) -> bool {
+    /// When the next alarm window expires.
+    pub(super) fn deadline(&self) -> Option<Instant> {
         [self.average_alarm, self.busiest_alarm]
             .iter()
             .filter_map(Hysteresis::ends_at)
-            .any(|at| at <= now)
+            .min()
     }
 
-    /// Updates the utilization and both alarm windows from `census`.
+    /// Updates the utilization and both alarm windows from `stats`.
     pub(super) fn update(&mut self, stats: &ThreadStats, limits: &Monitoring, now: Instant) {
         let processors = stats
             .threads

@@ -17,7 +17,7 @@ impl Peak {
     pub(super) fn record(&mut self, value: f64, now: Instant) -> f64 {
         match self.0.back_mut() {
             Some((hour_start, highest)) if now - *hour_start < HOUR => {
-                *highest = highest.max(value)
+                *highest = highest.max(value);
             }
             Some(_) | None => self.0.push_back((now, value)),
         }

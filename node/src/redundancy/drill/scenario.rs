@@ -46,7 +46,8 @@ impl Scenario {
             }
             Self::NodeFailure => simulate_node_failure(role, started_at, to).await?,
             Self::LinkFailure(interface) => {
-                role.simulate_link_loss(interface, started_at, SWITCHOVER_TIMEOUT)
+                role.redundancy.simulate_link_failure(interface);
+                role.wait_for_outcome(started_at, SWITCHOVER_TIMEOUT, |_| true)
                     .await
             }
         };

@@ -12,7 +12,7 @@ const REFUSAL_WINDOW: Duration = Duration::from_mins(1);
 
 /// State that the auditor keeps between audits.
 #[derive(Debug, Default)]
-pub(super) struct AuditState {
+pub(crate) struct AuditState {
     pub(super) own: DriftMonitor,
     pub(super) peers: DriftMonitor,
     /// The shards whose sessions were listed, the suspect sessions found in them, and the time of the listing.

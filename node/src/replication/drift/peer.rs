@@ -10,7 +10,7 @@ use super::{Auditor, DriftStatus, PeerStatus};
 use crate::peer::status_message;
 
 impl Auditor {
-    /// Compares the peer's newest report with `agreed`, this node's committed table in `generation`. Returns whether
+    /// Compares the peer's newest report with `committed`, this node's committed table in `generation`. Returns whether
     /// the tables have just been found to differ.
     pub(super) fn compare_with_peer(
         &self,

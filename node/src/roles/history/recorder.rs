@@ -1,83 +1,123 @@
-//! Commits this node's role changes to the control group, so that both nodes can read them, also after a
-//! restart.
+//! Commits this node's active epoch and its role changes to the control group, so that both nodes can read them, also
+//! after a restart. Records that a new cluster generation discards are committed again.
 
 use std::time::Duration;
 
 use ha::timeline::FIRST_PACKET_TIMEOUT;
 use ha::{Departure, Failover, Timeline};
 use raft::Control;
-use raft_state::{ControlCommand, RoleChange, RoleChanges, TakeoverPhases};
-use runtime::{Clock, watch};
-use types::{Instant, Name, NodeId};
+use raft_state::{ControlCommand, ControlOutcome, RoleChange, RoleChanges, TakeoverPhases};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
+use types::{Epoch, Instant, Name, NodeId};
 
 use crate::process::format::micros;
+use crate::process::inputs::{InputChanged, Inputs};
 
-/// How often to check that all role changes are recorded. Records are lost if their cluster generation is discarded.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay between attempts to record the active epoch.
+const EPOCH_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Delay between attempts to record the role changes.
+const HISTORY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Commits role changes until all are recorded.
+/// Commits the records of one redundancy group, and retries while there is no quorum.
 pub(crate) struct RoleRecorder {
     pub(crate) node: NodeId,
     pub(crate) group: Name,
     pub(crate) control: Control,
     pub(crate) clock: Clock,
-    pub(crate) timelines: watch::Receiver<Timeline>,
+    /// The epoch in which this node is active; `None` on standby.
+    pub(crate) role: watch::Receiver<Option<Epoch>>,
+    pub(crate) timeline: watch::Receiver<Timeline>,
+    pub(crate) inputs: Inputs,
+    /// The epoch that the control group lacks, and when to propose it again.
+    pub(crate) epoch_retry: Option<(Epoch, Instant)>,
+    /// When to check the role changes again; `None` while all are recorded.
+    pub(crate) history_retry_at: Option<Instant>,
+}
+
+impl Actor for RoleRecorder {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let epoch_retry_at = self.epoch_retry.map(|(_, at)| at);
+        epoch_retry_at
+            .into_iter()
+            .chain(self.history_retry_at)
+            .min()
+    }
+
+    async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
+        self.record_epoch(now).await;
+        if self.timeline.has_changed() == Ok(true)
+            || self.history_retry_at.is_none_or(|at| at <= now)
+        {
+            self.record_history().await;
+        }
+    }
 }
 
 impl RoleRecorder {
-    /// Runs until the timeline task stops.
-    pub(crate) async fn run(mut self) {
-        loop {
-            let now = self.clock.now();
-            let mut next_check = now + CHECK_INTERVAL;
-            for change in self.complete_role_changes(now) {
-                if self
-                    .control
-                    .state()
-                    .role_changes()
-                    .is_recorded_or_expired(&change)
-                {
-                    continue;
-                }
-                let command = ControlCommand::RecordRoleChange(change);
-                if let Err(error) = self.control.propose(command).await {
-                    tracing::debug!(%error, "cannot record the role change; retrying");
-                    break;
-                }
+    async fn record_epoch(&mut self, now: Instant) {
+        // Propose only after catching up, because old state may lack the record. Read this flag before the state.
+        let has_caught_up = self.control.has_caught_up();
+        let recorded = self.control.state().role(&self.group).map(|it| it.epoch);
+        let Some(epoch) = self.role.get().filter(|it| Some(*it) > recorded) else {
+            self.epoch_retry = None;
+            return;
+        };
+        if matches!(self.epoch_retry, Some((proposed, at)) if proposed == epoch && now < at) {
+            return;
+        }
+        self.epoch_retry = Some((epoch, now + EPOCH_RETRY_INTERVAL));
+        if !has_caught_up {
+            return;
+        }
+        let command = ControlCommand::TakeRole {
+            group: self.group.clone(),
+            node: self.node,
+            epoch,
+        };
+        match self.control.propose(command).await {
+            Ok(ControlOutcome::RoleTaken) => {}
+            // The control group's epoch reaches the heartbeat thread through the reconciler.
+            Ok(refused) => {
+                tracing::warn!(%epoch, %refused, "the control group rejected the role record");
             }
-            if self.awaits_first_packet(now) {
-                next_check = now + FIRST_PACKET_TIMEOUT;
+            Err(error) if error.is_retryable() => {
+                tracing::debug!(%epoch, %error, "cannot record the role; retrying");
             }
-            // Cancel safe: both branches only wait.
-            tokio::select! {
-                () = self.clock.wait_until(Some(next_check)) => {}
-                news = self.timelines.changed() => {
-                    if news.is_err() {
-                        return;
-                    }
-                }
+            // The control group has stopped; the node keeps forwarding.
+            Err(error) => {
+                tracing::error!(%epoch, %error, "the role cannot be recorded");
+                self.epoch_retry = None;
             }
         }
     }
 
-    fn awaits_first_packet(&self, now: Instant) -> bool {
-        let timeline = self.timelines.get();
-        timeline
-            .failovers()
-            .any(|takeover| !is_complete(takeover, now))
-    }
-
-    /// All role changes in the timeline whose records are complete.
-    fn complete_role_changes(&mut self, now: Instant) -> Vec<RoleChange> {
-        let timeline = self.timelines.get_and_update();
-        let taken = timeline
-            .failovers()
-            .filter(|takeover| is_complete(takeover, now));
-        let taken = taken.map(|takeover| self.takeover_record(takeover));
-        let left = timeline
-            .departures()
-            .map(|departure| self.departure_record(departure));
-        taken.chain(left).collect()
+    async fn record_history(&mut self) {
+        let (timeline, now) = (self.timeline.get_and_update(), self.clock.now());
+        let (complete, incomplete): (Vec<_>, Vec<_>) =
+            timeline.failovers().partition(|it| is_complete(it, now));
+        let takeovers = complete.into_iter().map(|it| self.takeover_record(it));
+        let departures = timeline.departures().map(|it| self.departure_record(it));
+        let mut missing: Vec<_> = takeovers.chain(departures).collect();
+        let state = self.control.state();
+        missing.retain(|change| !state.role_changes().is_recorded_or_expired(change));
+        let retry_at = (!missing.is_empty()).then(|| now + HISTORY_RETRY_INTERVAL);
+        let complete_at = incomplete
+            .iter()
+            .map(|it| it.decided + FIRST_PACKET_TIMEOUT);
+        self.history_retry_at = complete_at.chain(retry_at).min();
+        for change in missing {
+            let command = ControlCommand::RecordRoleChange(change);
+            if let Err(error) = self.control.propose(command).await {
+                return tracing::debug!(%error, "cannot record the role change; retrying");
+            }
+        }
     }
 
     fn takeover_record(&self, takeover: &Failover) -> RoleChange {

@@ -6,9 +6,11 @@ use std::time::Duration;
 use forwarding::DataPlaneCounters;
 use raft::Cluster;
 use raft_state::{ControlCommand, FailoverImpact, LostSessions};
-use runtime::{Clock, watch};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, watch};
 use types::{Epoch, Instant};
 
+use crate::process::inputs::{InputChanged, Inputs};
 use crate::roles::switchover::Role;
 
 /// How long session loss is measured after a takeover. By then a TCP sender has tried five times, and sessions in
@@ -29,6 +31,17 @@ pub(crate) struct LossMonitor {
     pub(crate) data_plane: forwarding::Handle,
     /// The epoch in which this node is active; `None` on standby.
     pub(crate) role: watch::Receiver<Option<Epoch>>,
+    /// Follows `role` only, so that each message ends the current measurement.
+    pub(crate) inputs: Inputs,
+    pub(crate) state: LossState,
+}
+
+#[derive(Default)]
+pub(crate) struct LossState {
+    /// The counters as last read on standby. Packets are forwarded before this actor learns of a takeover.
+    baseline: Option<DataPlaneCounters>,
+    measurement: Option<Measurement>,
+    unrecorded: Vec<FailoverImpact>,
 }
 
 /// A loss measurement in progress.
@@ -39,51 +52,49 @@ struct Measurement {
     until: Instant,
 }
 
-impl LossMonitor {
-    /// Runs until the sender of the active epoch is dropped.
-    pub(crate) async fn run(mut self) {
-        let mut measurement: Option<Measurement> = None;
-        let mut unrecorded = Vec::new();
-        // Packets are forwarded before this task learns of the takeover, so the baseline is read while still on
-        // standby.
-        let mut on_standby = Some(DataPlaneCounters::default());
-        loop {
-            let counts = self.data_plane.status().counts();
-            if !self.group.is_active() {
-                on_standby = Some(counts);
-            }
-            let pause = if unrecorded.is_empty() {
-                BASELINE_INTERVAL
-            } else {
-                RETRY_INTERVAL
-            };
-            let due = measurement.as_ref().map(|measurement| measurement.until);
-            let due = due.or(Some(self.clock.now() + pause));
-            // Cancel safe: both branches only wait.
-            let has_moved = tokio::select! {
-                changed = self.role.changed() => match changed {
-                    Ok(()) => true,
-                    Err(_) => return,
-                },
-                () = self.clock.wait_until(due) => false,
-            };
-            unrecorded.extend(
-                measurement
-                    .take()
-                    .map(|measurement| self.finish_measurement(&measurement)),
-            );
-            unrecorded.drain(..unrecorded.len().saturating_sub(MAX_UNRECORDED));
-            if has_moved {
-                let epoch = *self.role.get_and_update();
-                measurement = epoch.map(|epoch| self.start_measurement(epoch, on_standby.take()));
-            }
-            // Do not propose at the start of a measurement: a slow proposal would delay it.
-            if !has_moved || measurement.is_none() {
-                self.record_pending(&mut unrecorded).await;
-            }
+impl Actor for LossMonitor {
+    type Message = InputChanged;
+
+    async fn receive(&mut self) -> Option<InputChanged> {
+        Some(self.inputs.changed().await)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        if let Some(measurement) = &self.state.measurement {
+            Some(measurement.until)
+        } else if self.state.unrecorded.is_empty() {
+            let is_standby = self.role.get().is_none();
+            is_standby.then(|| self.clock.next_tick(BASELINE_INTERVAL))
+        } else {
+            Some(self.clock.now() + RETRY_INTERVAL)
         }
     }
 
+    async fn handle(&mut self, event: Event<InputChanged>, _: Instant) {
+        if let Some(measurement) = self.state.measurement.take() {
+            let impact = self.finish_measurement(&measurement);
+            if self.state.unrecorded.len() == MAX_UNRECORDED {
+                self.state.unrecorded.remove(0);
+            }
+            self.state.unrecorded.push(impact);
+        }
+        if event == Event::Started {
+            self.state.baseline = Some(DataPlaneCounters::default());
+        } else if let (Event::Message(_), Some(epoch)) = (event, *self.role.get()) {
+            let baseline = self.state.baseline.take();
+            self.state.measurement = Some(self.start_measurement(epoch, baseline));
+            // A slow proposal would delay the end of the measurement.
+            return;
+        }
+        self.record_pending().await;
+        let counts = self.data_plane.status().counts();
+        if !self.group.is_active() {
+            self.state.baseline = Some(counts);
+        }
+    }
+}
+
+impl LossMonitor {
     /// Starts a measurement from the baseline `before`, which is `None` if this node was already active and only the
     /// epoch changed.
     fn start_measurement(&self, epoch: Epoch, before: Option<DataPlaneCounters>) -> Measurement {
@@ -116,7 +127,8 @@ impl LossMonitor {
     }
 
     /// Commits the pending measurements in order, and stops at the first failure.
-    async fn record_pending(&self, unrecorded: &mut Vec<FailoverImpact>) {
+    async fn record_pending(&mut self) {
+        let unrecorded = &mut self.state.unrecorded;
         while let Some(first) = unrecorded.first() {
             let command = ControlCommand::RecordFailoverImpact(first.clone());
             if let Err(error) = self.cluster.control.propose(command).await {

@@ -9,57 +9,68 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
 
 use telemetry::{Measure, kinds};
+use tokio::task::JoinSet;
 use types::Instant;
 
 use super::ports::PortSampler;
 use super::sensors;
 use crate::process::format::count_to_f64;
 use crate::process::threads::{TICKS_PER_SECOND, numbers};
+use crate::status::NodeView;
 use crate::status::ha::answer_ha;
-use crate::telemetry::{POLL_INTERVAL, Telemetry};
 
 /// How often the host metrics are read.
 const HOST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Refreshes [`Telemetry::machine`] periodically while OTLP metrics or Prometheus are enabled.
-pub(in crate::telemetry) async fn poll_host_metrics(ctx: &Telemetry) {
-    let mut ports = PortSampler::default();
-    loop {
-        if !ctx.view.exporter.exports(telemetry::Signal::Metrics)
-            && !ctx.view.api_settings().is_some_and(|it| it.prometheus)
-        {
-            ctx.machine.send(Vec::new());
-            tokio::time::sleep(POLL_INTERVAL).await;
-            continue;
+/// Reads the host metrics on a blocking thread, one sample at a time.
+#[derive(Default)]
+pub(in crate::telemetry) struct HostSampler {
+    ports: PortSampler,
+    reading: JoinSet<(PortSampler, Vec<Measure>)>,
+    due_at: Instant,
+}
+
+impl HostSampler {
+    pub(in crate::telemetry) fn start_if_due(&mut self, view: &NodeView) {
+        let now = view.clock.now();
+        if now < self.due_at || !self.reading.is_empty() {
+            return;
         }
-        let (interfaces, now) = (
-            ctx.view.data_plane.interfaces().list(),
-            ctx.view.clock.now(),
+        self.due_at = view.clock.next_tick(HOST_POLL_INTERVAL);
+        let (mut ports, interfaces) = (
+            std::mem::take(&mut self.ports),
+            view.data_plane.interfaces().list(),
         );
-        let asked = tokio::task::spawn_blocking(move || {
+        let disk = disk_measures(view);
+        self.reading.spawn_blocking(move || {
             let all = [
                 system_measures(|name| read(&format!("/proc/{name}"))),
                 process_measures(now),
                 ports.sample(&interfaces, now),
                 sensors::all(Path::new("/sys/class/hwmon")),
+                disk,
             ];
             (ports, all.concat())
         });
-        let (next, mut all) = asked.await.unwrap_or_default();
-        ports = next;
-        if let Some(disk) = answer_ha(&ctx.view).storage.filter(|it| it.total_bytes > 0) {
-            let used = disk.total_bytes.saturating_sub(disk.free_bytes);
-            let states = [("used", used), ("free", disk.free_bytes)];
-            all.extend(kinds::FILESYSTEM_USAGE.by_attribute(
-                &[],
-                "system.filesystem.state",
-                states,
-            ));
-            all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
-        }
-        ctx.machine.send(all);
-        tokio::time::sleep(HOST_POLL_INTERVAL).await;
     }
+
+    /// Waits for the sample in progress; `None` if there is none. Cancel safe.
+    pub(in crate::telemetry) async fn next(&mut self) -> Option<Vec<Measure>> {
+        let (ports, measures) = self.reading.join_next().await?.unwrap_or_default();
+        self.ports = ports;
+        Some(measures)
+    }
+}
+
+fn disk_measures(view: &NodeView) -> Vec<Measure> {
+    let Some(disk) = answer_ha(view).storage.filter(|it| it.total_bytes > 0) else {
+        return Vec::new();
+    };
+    let used = disk.total_bytes.saturating_sub(disk.free_bytes);
+    let states = [("used", used), ("free", disk.free_bytes)];
+    let mut all = kinds::FILESYSTEM_USAGE.by_attribute(&[], "system.filesystem.state", states);
+    all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
+    all
 }
 
 /// Reads a file; returns an empty string if it is missing or unreadable.

@@ -17,7 +17,7 @@ pub struct HaArgs {
 }
 
 impl HaArgs {
-    pub(super) const fn options(&self) -> &ShowOptions {
+    pub(crate) const fn options(&self) -> &ShowOptions {
         match &self.view {
             None => &self.options,
             Some(HaView::Explain(explain)) => &explain.options,

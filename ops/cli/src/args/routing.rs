@@ -33,7 +33,7 @@ pub enum FibView {
 }
 
 impl FibArgs {
-    pub(super) const fn options(&self) -> &ShowOptions {
+    pub(crate) const fn options(&self) -> &ShowOptions {
         match &self.view {
             None => &self.options,
             Some(FibView::Lookup { options, .. }) => options,

@@ -72,7 +72,7 @@ pub enum Detail {
 }
 
 impl SystemArgs {
-    pub(super) const fn options(&self) -> &ShowOptions {
+    pub(crate) const fn options(&self) -> &ShowOptions {
         match &self.view {
             None => &self.options,
             Some(

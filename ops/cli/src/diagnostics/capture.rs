@@ -36,9 +36,7 @@ pub(super) async fn run(
         max_bytes: args.max_bytes,
         snap_length: args.snap_length,
     };
-    let started = client
-        .diagnose(|mut node| async move { node.start_capture(request).await })
-        .await?;
+    let started = client.call(request).await?;
     let copied = copy(client, &started, path, output).await;
     if matches!(copied, Err(Failure::Output(_) | Failure::CommandFailed(_))) {
         // Frees the node for the next capture.
@@ -118,7 +116,5 @@ async fn read(client: &Client<'_>, id: &str, stop: bool) -> Result<CaptureReply,
         id: id.to_owned(),
         stop,
     };
-    client
-        .diagnose(|mut node| async move { node.read_capture(request).await })
-        .await
+    client.call(request).await
 }

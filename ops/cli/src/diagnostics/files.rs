@@ -14,11 +14,7 @@ use crate::failure::Failure;
 use crate::show::Page;
 
 pub(super) async fn save_bundle(client: &Client<'_>, args: &BundleArgs) -> Result<Page, Failure> {
-    let reply = client
-        .diagnose(
-            |mut node| async move { node.create_support_bundle(SupportBundleRequest {}).await },
-        )
-        .await?;
+    let reply = client.call(SupportBundleRequest {}).await?;
     let data = decode(&reply.data)?;
     let path = args
         .file

@@ -80,9 +80,7 @@ async fn call(
                 interface: path.egress_interface.clone(),
                 gateway: path.gateway_ip.clone(),
             };
-            client
-                .diagnose(|mut node| async move { node.ping(request).await })
-                .await
+            client.call(request).await
         }
         Sender::Host(host) => {
             let request = ServicePingRequest {
@@ -95,9 +93,7 @@ async fn call(
                 source: host.source_ip.clone(),
                 tenant: host.tenant.clone(),
             };
-            client
-                .diagnose(|mut node| async move { node.service_ping(request).await })
-                .await
+            client.call(request).await
         }
     }
 }
@@ -114,9 +110,7 @@ pub(super) async fn traceroute(
         interface: args.path.egress_interface.clone(),
         gateway: args.path.gateway_ip.clone(),
     };
-    let reply = client
-        .diagnose(|mut node| async move { node.traceroute(request).await })
-        .await?;
+    let reply = client.call(request).await?;
     Ok(CommandResult {
         exit: if reply.reached { 0 } else { EXIT_COMMAND },
         page: Page::from_reply(&reply, args.options.json)?,

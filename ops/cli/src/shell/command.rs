@@ -10,14 +10,12 @@ use config::edit::PathError;
 use super::line::Line;
 use super::parse::ParsedLine;
 use super::{LineError, Outcome, Shell, command_error, success_message};
-use crate::args::{
-    ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand,
-};
+use crate::args::{ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions};
 use crate::configure::{CommandResult, configure};
 use crate::diagnostics::{Output, diagnose};
 use crate::flows::{delete_sessions, trace};
 use crate::request::request;
-use crate::show::show_with_status;
+use crate::show::{ShowCommand, show_with_status};
 
 /// A configuration path argument.
 #[derive(clap::Args, Debug)]

@@ -233,12 +233,7 @@ impl CompletionContext {
             let request = ShowStatsRequest {
                 words: path.map(str::to_owned).collect(),
             };
-            let call = async {
-                self.client()
-                    .await?
-                    .query(|mut node| async move { node.show_stats(request).await })
-                    .await
-            };
+            let call = async { self.client().await?.call(request).await };
             let stats = fetch_or_default(call).await.stats.into_iter();
             let values: std::collections::BTreeSet<_> = stats
                 .filter_map(|it| it.labels.get(place).cloned())
@@ -300,11 +295,7 @@ impl CompletionContext {
     }
 
     async fn nodes(&self) -> Result<Vec<String>, Failure> {
-        let ha = self
-            .client()
-            .await?
-            .query(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
-            .await?;
+        let ha = self.client().await?.call(ShowHaRequest {}).await?;
         Ok([ha.node]
             .into_iter()
             .chain(ha.peer.map(|peer| peer.name))
@@ -313,16 +304,9 @@ impl CompletionContext {
     }
 
     async fn alarms(&self) -> Result<Vec<Completion>, Failure> {
-        let call = self
-            .client()
-            .await?
-            .manage(|mut node| async move { node.show_alarms(ShowAlarmsRequest::default()).await });
-        Ok(call
-            .await?
-            .alarms
-            .into_iter()
-            .map(|it| (it.id, it.message))
-            .collect())
+        let client = self.client().await?;
+        let alarms = client.call(ShowAlarmsRequest::default()).await?.alarms;
+        Ok(alarms.into_iter().map(|it| (it.id, it.message)).collect())
     }
 
     async fn client(&self) -> Result<Client<'_>, Failure> {

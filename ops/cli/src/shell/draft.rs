@@ -39,12 +39,7 @@ impl Draft {
     /// committed revision must still accept a fix.
     pub(super) async fn fetch(socket: &Path) -> Result<Self, Failure> {
         let client = Client::connect(socket, None).await?;
-        let running = client
-            .manage(|mut node| async move {
-                node.show_config_committed(ShowConfigCommittedRequest {})
-                    .await
-            })
-            .await?;
+        let running = client.call(ShowConfigCommittedRequest {}).await?;
         let unreadable = |_| {
             Failure::CommandFailed(
                 "the running configuration has settings that this version of the shell does not support"
@@ -77,10 +72,7 @@ impl Draft {
                 new: Some(revision),
             };
             let client = Client::connect(socket, None).await?;
-            let theirs = client
-                .manage(|mut node| async move { node.compare_config(request).await })
-                .await?
-                .changes;
+            let theirs = client.call(request).await?.changes;
             typed.retain(|edit| theirs.iter().any(|change| change.line == edit.to_string()));
         }
         Ok(typed

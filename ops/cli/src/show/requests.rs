@@ -7,8 +7,7 @@ use proto::ops::{
 
 use super::ALL_NODES;
 use crate::args::{
-    ConfigArgs, EventsArgs, FibArgs, FibView, RibArgs, RibPart, SessionsArgs, ShowOptions, Since,
-    StatsArgs,
+    ConfigArgs, EventsArgs, FibArgs, FibView, RibArgs, RibPart, SessionsArgs, Since, StatsArgs,
 };
 use crate::client::Client;
 use crate::failure::Failure;
@@ -87,15 +86,11 @@ pub(super) fn events(args: &EventsArgs, since_ms: Option<u64>) -> ShowEventsRequ
 /// Converts `since` to an age in milliseconds, using the clock of the node to be queried.
 pub(super) async fn ago_ms(
     since: Option<Since>,
-    options: &ShowOptions,
-    node: Option<&str>,
+    client: &Client<'_>,
 ) -> Result<Option<u64>, Failure> {
     let Some(since) = since else {
         return Ok(None);
     };
-    let client = Client::connect(&options.socket, node).await?;
-    let clock = client
-        .query(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
-        .await?;
+    let clock = client.call(ShowVersionRequest {}).await?;
     Ok(Some(since.ago_ms(clock.unix_ms, clock.uptime_ms)))
 }

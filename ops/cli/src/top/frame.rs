@@ -1,6 +1,6 @@
 //! Renders one `tandem top` screen as plain text. The layout fits 80 columns by 24 rows and needs no colour.
 
-use proto::ops::{Interface, Processor};
+use proto::ops::{Event, Interface, Processor};
 
 use super::{NodeSample, Sample};
 use crate::render::{UNKNOWN, format_timestamp, micros, or_unknown};
@@ -56,27 +56,21 @@ pub(super) fn draw(
             .map(|it| format!("{:<8} {} {}", it.severity, it.source, it.message)),
     );
     lines.push(rule("Events, newest first"));
-    lines.extend(sample.events.events.iter().rev().map(|it| {
-        let words = [it.by.as_ref(), it.change.as_ref()]
-            .into_iter()
-            .flatten()
-            .flat_map(|word| [word, ": "])
-            .collect::<String>();
-        format!(
-            "{} {} {words}{}",
-            format_timestamp(it.at_unix_ms)
-                .get(11..)
-                .unwrap_or_default(),
-            it.node,
-            it.message
-        )
-    }));
+    lines.extend(sample.events.events.iter().rev().map(event_line));
     lines.resize(height, String::new());
     lines.push(footer.to_owned());
     lines
         .iter()
         .map(|line| truncate(line.trim_end(), width))
         .collect()
+}
+
+fn event_line(event: &Event) -> String {
+    let words = event.by.iter().chain(&event.change);
+    let words: String = words.flat_map(|word| [word, ": "]).collect();
+    let timestamp = format_timestamp(event.at_unix_ms);
+    let time = timestamp.get(11..).unwrap_or_default();
+    format!("{time} {} {words}{}", event.node, event.message)
 }
 
 fn header_lines(sample: &Sample, width: usize) -> Vec<String> {

@@ -1,10 +1,10 @@
-//! Renders `show processors`: load and counters per session processor.
+//! Renders `show processors`: load and counters per session processor, and the health of each actor.
 
 use core::fmt::Write as _;
 
-use proto::ops::{Processor, ProcessorsReply};
+use proto::ops::{ActorStatus, Processor, ProcessorsReply};
 
-use crate::render::{Table, or_unknown};
+use crate::render::{Table, format_duration_ms, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for ProcessorsReply {
@@ -36,8 +36,19 @@ impl View for ProcessorsReply {
         if let Some(average) = average(&self.processors) {
             let _infallible = writeln!(text, "Average utilization {}", percent(average));
         }
+        // An older node reports no actors.
+        if !self.actors.is_empty() {
+            let rows = self.actors.iter().map(actor_row);
+            let table = Table::with_rows(["Actor", "Events", "Stalled for"], rows);
+            text.extend(["\n", &table.render(options.rows)]);
+        }
         text
     }
+}
+
+fn actor_row(actor: &ActorStatus) -> [String; 3] {
+    let stalled_for = or_unknown(actor.stalled_for_ms.map(format_duration_ms));
+    [actor.name.clone(), actor.events.to_string(), stalled_for]
 }
 
 /// The mean utilization of the processors that report one, or `None` if none does.

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use types::Instant;
+use types::{Instant, TokenBucket};
 
 use super::Hub;
-use crate::limits::{RateLimiter, SlidingWindow, network_of};
+use crate::limits::{SlidingWindow, network_of};
 use crate::session::SessionId;
 use crate::{Action, Close, ConnectionId};
 
@@ -25,7 +25,7 @@ pub(super) struct Connection {
     pub(super) expiry: Option<(Instant, bool)>,
     /// When to redirect the client to the peer after a switchover.
     pub(super) moves_at: Option<Instant>,
-    pub(super) commands: RateLimiter,
+    pub(super) commands: TokenBucket,
     pub(super) errors: SlidingWindow<20, 60>,
     pub(super) limited: SlidingWindow<100, 10>,
 }
@@ -70,7 +70,7 @@ impl Hub {
             pinged_at: now,
             expiry: None,
             moves_at: None,
-            commands: RateLimiter::default(),
+            commands: TokenBucket::default(),
             errors: SlidingWindow::default(),
             limited: SlidingWindow::default(),
         };

@@ -1,6 +1,7 @@
 //! Handles all client requests except `recover_session`.
 
 use serde_json::{Value, json};
+use types::Rate;
 
 use super::Hub;
 use super::subscribe::{MAX_SUBSCRIPTIONS, subscriptions_json};
@@ -12,6 +13,7 @@ use crate::session::{Attachment, Presence, Session, SessionId, SessionRecord};
 use crate::{Channel, Close, ConnectionId, PROTOCOL, Principal, Request, Role};
 
 const COMMANDS_PER_SECOND: u32 = 20;
+const COMMAND_RATE: Rate = Rate::per_second(COMMANDS_PER_SECOND, 2 * COMMANDS_PER_SECOND);
 
 /// The result of a request: the fields of its response, or `None` if no response remains to be sent.
 pub(super) type Outcome = Result<Option<Value>, RequestError>;
@@ -38,7 +40,7 @@ impl Hub {
         let was_used = std::mem::replace(&mut connection.is_used, true);
         if let Err(wait) = connection
             .commands
-            .take(COMMANDS_PER_SECOND, self.encoder.now.at)
+            .try_take(COMMAND_RATE, self.encoder.now.at)
         {
             return self.refuse(id, &head, &RequestError::RateLimited(wait));
         }

@@ -3,7 +3,7 @@
 use std::net::{AddrParseError, IpAddr};
 
 use ipnet::IpNet;
-use proto::ops::{ShowFibRequest, ShowRibRequest, ShowSessionsRequest};
+use proto::ops::{DeleteSessionsRequest, ShowFibRequest, ShowRibRequest, ShowSessionsRequest};
 use types::{Name, Protocol, SessionId, SessionRecord};
 
 /// Maximum number of sessions or routes in one reply, about 30 MB. A larger table is still counted in `total`.
@@ -142,6 +142,22 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
             protocol: request.protocol.map(protocol).transpose()?,
             address: request.address.map(prefix).transpose()?,
             port: request.port.map(port).transpose()?,
+        })
+    }
+}
+
+impl TryFrom<DeleteSessionsRequest> for SessionFilter {
+    type Error = InvalidFilter;
+
+    fn try_from(request: DeleteSessionsRequest) -> Result<Self, InvalidFilter> {
+        Self::try_from(ShowSessionsRequest {
+            id: request.id,
+            service: request.service,
+            tenant: request.tenant,
+            protocol: request.protocol,
+            address: request.address,
+            port: request.port,
+            ..ShowSessionsRequest::default()
         })
     }
 }

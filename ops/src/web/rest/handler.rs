@@ -7,6 +7,7 @@ use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
+use proto::call::RouteKind;
 use runtime::trace::{TARGET, TraceContext};
 use serde_json::{Map, Value};
 use tonic::Code;
@@ -14,9 +15,8 @@ use tracing::Instrument as _;
 use tracing::field::Empty;
 use types::access::Caller;
 
-use super::json;
-use super::routes::{self, BASE, Route, RouteKind};
-use crate::rpc::operator::MAX_REQUEST_BYTES;
+use super::routes::{self, BASE, Route};
+use crate::rpc::{MAX_REQUEST_BYTES, json};
 use crate::web::port::CompletedCall;
 use crate::web::problem::Problem;
 use crate::web::state::{HttpState, header_text};
@@ -139,8 +139,8 @@ async fn execute(
         fields = read_json_object(body, MAX_REQUEST_BYTES).await?;
     }
     let mut limit = DEFAULT_PAGE_ROWS;
-    match route.kind {
-        RouteKind::Pages(_) | RouteKind::PagesBack(_) => {
+    match route.call.kind {
+        RouteKind::Pages | RouteKind::PagesBack => {
             limit = prepare_page(state, offset, &mut fields).await?;
         }
         RouteKind::Conditional => require_base(&head.headers, &mut fields)?,
@@ -154,13 +154,13 @@ async fn execute(
         .get("revision")
         .map(|revision| format!("\"{revision}\""))
         .unwrap_or_default();
-    let more: Option<(HeaderName, String)> = match route.kind {
+    let more: Option<(HeaderName, String)> = match route.call.kind {
         RouteKind::Plain | RouteKind::ToActive => None,
-        RouteKind::Pages(list) | RouteKind::PagesBack(list) => {
+        RouteKind::Pages | RouteKind::PagesBack => {
             let has_more = cut_to_page(
                 &mut reply,
-                list,
-                route.kind == RouteKind::PagesBack(list),
+                route.call.list,
+                route.call.kind == RouteKind::PagesBack,
                 (offset, limit),
             );
             (has_more && offset + limit <= MAX_OFFSET)
@@ -233,9 +233,10 @@ async fn call(
     fields: &Map<String, Value>,
 ) -> Result<Value, Problem> {
     let slot = &state.context.slot;
-    let refusal = match routes::call(slot, caller_and_node.clone(), route.call, fields).await {
+    let refusal = match routes::call(slot, caller_and_node.clone(), route.call.name, fields).await {
         Err(it)
-            if (route.kind, it.code()) == (RouteKind::Conditional, Code::FailedPrecondition) =>
+            if (route.call.kind, it.code())
+                == (RouteKind::Conditional, Code::FailedPrecondition) =>
         {
             it
         }
@@ -276,7 +277,7 @@ struct QueryParams {
 
 impl QueryParams {
     fn read(route: &Route, query: &str) -> Result<Self, String> {
-        let shape = routes::method_descriptor(route.call)
+        let shape = routes::method_descriptor(route.call.name)
             .map_err(|error| error.message().to_owned())?
             .input();
         let mut requested = Self {
@@ -287,7 +288,7 @@ impl QueryParams {
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*name {
                 "node" => requested.node = Some(value.into_owned()),
-                "offset" if matches!(route.kind, RouteKind::Pages(_) | RouteKind::PagesBack(_)) => {
+                "offset" if matches!(route.call.kind, RouteKind::Pages | RouteKind::PagesBack) => {
                     let offset = value.parse().ok().filter(|offset| *offset <= MAX_OFFSET);
                     requested.offset = offset.ok_or_else(|| {
                         format!("offset must be a number up to {MAX_OFFSET}: use a narrower filter")

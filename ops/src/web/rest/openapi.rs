@@ -4,11 +4,12 @@ use std::sync::LazyLock;
 
 use axum::http::Method;
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
+use proto::call::RouteKind;
 use serde_json::{Map, Value, json};
 
 use super::handler::{DEFAULT_PAGE_ROWS, MAX_OFFSET, MAX_PAGE_ROWS};
-use super::routes::{self, BASE, ROUTES, Route, RouteKind};
-use crate::auth::authorize::Requirement;
+use super::routes::{self, BASE, ROUTES, Route};
+use crate::backend::authorize;
 use crate::web::idempotency::MAX_KEY_LEN;
 
 /// The OpenAPI document served at `/api/v1/openapi.json`.
@@ -21,7 +22,7 @@ fn document() -> Value {
     let mut schemas = Map::new();
     schemas.insert("Problem".to_owned(), problem());
     let mut paths = auth_paths();
-    for route in ROUTES {
+    for route in &*ROUTES {
         let path = paths
             .entry([BASE, route.path].concat())
             .or_insert_with(|| json!({}));
@@ -47,21 +48,21 @@ fn document() -> Value {
 }
 
 fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
-    let call = routes::method_descriptor(route.call).ok()?;
+    let call = routes::method_descriptor(route.call.name).ok()?;
     let mut parameters = vec![parameter(
         "node",
         "query",
         &json!({ "type": "string", "description": "The node that answers. Defaults to this node, or to the active node for a switchover or drill." }),
     )];
     let mut operation = json!({
-        "operationId": format!("{}{}", route.call, if route.method == Method::PATCH { "Edits" } else { "" }),
+        "operationId": format!("{}{}", route.call.name, if route.method == Method::PATCH { "Edits" } else { "" }),
         "tags": [route.path.split('/').nth(1)],
-        "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), Requirement::of(route.call).as_str()),
+        "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), authorize::describe(route.call.requires)),
     });
     let mut responses = responses(&reference(&call.output(), schemas));
-    match route.kind {
+    match route.call.kind {
         RouteKind::Plain | RouteKind::ToActive => {}
-        RouteKind::Pages(_) | RouteKind::PagesBack(_) => {
+        RouteKind::Pages | RouteKind::PagesBack => {
             let limit = json!({ "type": "integer", "minimum": 1, "maximum": MAX_PAGE_ROWS, "default": DEFAULT_PAGE_ROWS, "description": "Rows per page. The Link header points to the next page." });
             let offset = json!({ "type": "integer", "minimum": 0, "maximum": MAX_OFFSET, "description": "Rows to skip. Events are counted from the newest." });
             parameters.extend([

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use identity::files::{self, Readers};
 use identity::{Certificate, EARLIEST_UNIX_S};
+use runtime::files::{self, Readers};
 
 const DAY_S: u64 = 86_400;
 /// Apple's systems refuse a certificate that is valid for more than 825 days.

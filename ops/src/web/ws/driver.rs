@@ -9,10 +9,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use recovery::{Action, ClockReading, ConnectionId, Event, Hub, Principal, RequiredChannels, Role};
+use recovery::{
+    Action, ClockReading, ConnectionId, Event, Hub, HubStats, Principal, RequiredChannels, Role,
+};
 use runtime::{Clock, Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
-use tokio::time::MissedTickBehavior;
 use types::Instant;
 use types::access::{AuthenticatedClient, Capability};
 
@@ -22,10 +23,12 @@ use crate::web::port::Settings;
 
 /// Capacity of the driver's mailbox. When it is full, senders wait, which clients see as TCP backpressure.
 const MAILBOX_CAPACITY: usize = 256;
-/// Interval for polling the peer's liveness and the required channels. Permissions are checked every
-/// `POLLS_PER_ACCESS_CHECK` polls.
+/// Interval for polling the peer's liveness and the required channels while the hub has clients or sessions.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLLS_PER_ACCESS_CHECK: u32 = 10;
+/// The same interval, and that of the hub's timers, while it has none.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval for checking the clients' permissions and publishing the statistics.
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time allowed at shutdown to notify the peer and the clients.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
@@ -41,7 +44,10 @@ pub(in crate::web) struct Driver {
     pending: FuturesUnordered<BoxFuture<'static, Event>>,
     peer_replies: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
     wanted: watch::Sender<RequiredChannels>,
-    polls: u32,
+    /// Whether the hub has no connection, session or replica.
+    is_idle: bool,
+    poll_at: Instant,
+    access_check_at: Instant,
     /// The switchover time last reported to the hub.
     switched_over_at: Option<Instant>,
 }
@@ -75,6 +81,10 @@ pub(in crate::web) fn principal(holder: AuthenticatedClient, clock: Clock) -> Pr
     }
 }
 
+const fn is_unused(stats: &HubStats) -> bool {
+    stats.connections + stats.detached + stats.claims + stats.copies == 0
+}
+
 fn read_clock(clock: Clock) -> ClockReading {
     ClockReading {
         at: clock.now(),
@@ -105,7 +115,9 @@ impl Driver {
             pending: FuturesUnordered::new(),
             peer_replies: BTreeMap::new(),
             wanted,
-            polls: 0,
+            is_idle: true,
+            poll_at: Instant::START,
+            access_check_at: Instant::START,
             switched_over_at: None,
         };
         Ok((driver, receiver))
@@ -113,16 +125,16 @@ impl Driver {
 
     /// Runs the event loop until the driver receives the shutdown message.
     pub(in crate::web) async fn run(mut self, mut messages: Mailbox<DriverMessage>) {
-        let (clock, mut poll_timer) = (self.context.clock, tokio::time::interval(POLL_INTERVAL));
-        poll_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let clock = self.context.clock;
         loop {
+            let hub_deadline = self.hub.next_deadline().filter(|_| !self.is_idle);
             // Cancel safe: no branch consumes anything until it completes. Biased, so that a received acknowledgement
             // is handled before its deadline.
             tokio::select! {
                 biased;
                 Some(event) = self.pending.next() => self.handle(event),
-                () = clock.wait_until(self.hub.next_deadline()) => self.handle(Event::Tick),
-                _ = poll_timer.tick() => self.poll_node(),
+                () = clock.wait_until(hub_deadline) => self.handle(Event::Tick),
+                () = clock.wait_until(Some(self.poll_at)) => self.poll_node(),
                 message = messages.next() => match message {
                     Some(DriverMessage::Event(event)) => self.handle(event),
                     Some(DriverMessage::Opened(address, socket, name)) => self.open(address, socket, name),
@@ -141,46 +153,73 @@ impl Driver {
         self.count += 1;
         let id = ConnectionId(self.count);
         if name.send(id).is_ok() {
+            self.refresh_if_idle();
             self.sockets.insert(id, socket);
             self.handle(Event::Opened(id, address));
+            self.leave_idle_if_used();
         }
     }
 
     fn handle_peer_request(&mut self, request: &[u8], answer: oneshot::Sender<Vec<u8>>) {
         if let Ok(request) = serde_json::from_slice(request) {
+            self.refresh_if_idle();
             self.count += 1;
             self.peer_replies.insert(self.count, answer);
             self.handle(Event::PeerRequestReceived(self.count, request));
+            self.leave_idle_if_used();
+        }
+    }
+
+    /// An idle hub's knowledge of the peer and the settings can be a second old.
+    fn refresh_if_idle(&mut self) {
+        if self.is_idle {
+            self.update_node_state();
+        }
+    }
+
+    fn leave_idle_if_used(&mut self) {
+        if self.is_idle && !is_unused(&self.hub.stats()) {
+            (self.is_idle, self.poll_at) = (false, Instant::START);
         }
     }
 
     fn poll_node(&mut self) {
+        let clock = self.context.clock;
+        self.update_node_state();
+        if self.is_idle {
+            self.handle(Event::Tick);
+        }
+        if clock.now() >= self.access_check_at {
+            self.access_check_at = clock.now() + ACCESS_CHECK_INTERVAL;
+            for id in self.hub.principals() {
+                let holder = self.context.port.holder(&id);
+                self.handle(Event::PrincipalUpdated(
+                    id,
+                    holder.map(|it| principal(it, clock)),
+                ));
+            }
+            let stats = self.hub.stats();
+            self.is_idle = is_unused(&stats);
+            self.status.send_modify(|status| status.hub_stats = stats);
+        }
+        self.wanted.send_if_changed(self.hub.required_channels());
+        self.poll_at = if self.is_idle {
+            clock.next_tick(IDLE_POLL_INTERVAL)
+        } else {
+            clock.now() + POLL_INTERVAL
+        };
+    }
+
+    fn update_node_state(&mut self) {
         self.handle(Event::Peer(self.context.port.peer()));
         let switched_over_at = self.context.port.switched_over_at();
         if std::mem::replace(&mut self.switched_over_at, switched_over_at) != switched_over_at {
             self.handle(Event::SwitchedOver(switched_over_at));
         }
-        let wanted = self.hub.required_channels();
-        self.wanted
-            .send_if_modified(|before| std::mem::replace(before, wanted) != *before);
-        self.polls = self.polls.wrapping_add(1);
-        if !self.polls.is_multiple_of(POLLS_PER_ACCESS_CHECK) {
-            return;
-        }
-        for id in self.hub.principals() {
-            let now = self
-                .context
-                .port
-                .holder(&id)
-                .map(|holder| principal(holder, self.context.clock));
-            self.handle(Event::PrincipalUpdated(id, now));
-        }
         let settings = self.context.settings();
         if std::mem::replace(&mut self.settings, Arc::clone(&settings)) != settings {
             self.handle(Event::Configured(settings.hub.clone()));
         }
-        self.status
-            .send_modify(|status| status.hub_stats = self.hub.stats());
     }
 
     fn handle(&mut self, event: Event) {

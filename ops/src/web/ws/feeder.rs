@@ -64,9 +64,7 @@ impl<'a> Feeder<'a> {
     async fn poll_channels(&self, mut wanted: watch::Receiver<RequiredChannels>) {
         let clock = self.context.clock;
         let mut last = clock.unix_millis() / POLL_MS;
-        loop {
-            let rest = Duration::from_millis(POLL_MS - clock.unix_millis() % POLL_MS);
-            let _timed_out = tokio::time::timeout(rest, wanted.changed()).await;
+        while wanted.wait_for(|it| !it.channels.is_empty()).await.is_ok() {
             let second = clock.unix_millis() / POLL_MS;
             let is_due = |(channel, is_known): &(Channel, bool)| {
                 let every = if *channel == Channel::Metrics { 5 } else { 1 };
@@ -76,6 +74,8 @@ impl<'a> Feeder<'a> {
             let due = channels.into_iter().filter(is_due);
             join_all(due.map(|(channel, _)| self.refresh_channel(channel))).await;
             last = second;
+            let rest = Duration::from_millis(POLL_MS - clock.unix_millis() % POLL_MS);
+            let _timed_out = tokio::time::timeout(rest, wanted.changed()).await;
         }
     }
 

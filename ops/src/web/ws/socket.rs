@@ -10,11 +10,12 @@ use axum::extract::{FromRequestParts as _, Request, State};
 use axum::response::Response;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt as _, StreamExt as _};
-use recovery::{Close, ConnectionId, Event, MAX_REQUEST_BYTES, PROTOCOL, RateLimiter};
+use recovery::{Close, ConnectionId, Event, MAX_REQUEST_BYTES, PROTOCOL};
 use runtime::Mailbox;
 use runtime::mailbox::mailbox;
 use tokio::sync::oneshot;
 use tokio_tungstenite::tungstenite::Error;
+use types::{Rate, TokenBucket};
 
 use super::driver::principal;
 use crate::web::context::{Context, DriverMessage, Frame, SocketHandle};
@@ -26,7 +27,7 @@ use crate::web::state::{HttpState, address};
 const FRAME_QUEUE_CAPACITY: usize = 256;
 /// Rate limit on received frames. It is well above the hub's command limit, so that the hub returns an error before
 /// reads are throttled.
-const FRAMES_PER_SECOND: u32 = 100;
+const FRAME_RATE: Rate = Rate::per_second(100, 200);
 /// Time allowed for a client that has stopped reading to reach the close frame. `CLOSE_REPLY_TIMEOUT` is the time
 /// allowed for its reply to that frame.
 const CLOSE_SEND_TIMEOUT: Duration = Duration::from_secs(20);
@@ -120,10 +121,10 @@ async fn read(
     stream: &mut SplitStream<WebSocket>,
 ) -> (Option<u16>, Option<Close>) {
     let fault = |close: Close| (Some(close.code), Some(close));
-    let mut limiter = RateLimiter::default();
+    let mut limiter = TokenBucket::default();
     loop {
         // Control frames also cost hub time, so throttle a client that sends too many frames of any type.
-        while let Err(wait) = limiter.take(FRAMES_PER_SECOND, state.context.clock.now()) {
+        while let Err(wait) = limiter.try_take(FRAME_RATE, state.context.clock.now()) {
             tokio::time::sleep(wait).await;
         }
         let event = match stream.next().await {

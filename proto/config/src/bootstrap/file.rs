@@ -1,4 +1,6 @@
 //! Reads TOML key by key, recording each missing, mistyped or unknown key with its position.
+//!
+//! A serde derive would stop at the first problem, and could not suggest the intended key.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

@@ -10,7 +10,7 @@ use super::part;
 use crate::keyword::Keyword;
 use crate::schema::InvalidValue;
 
-const DEFAULT_TIMEOUT_MS: u64 = 10_000;
+const DEFAULT_TIMEOUT_MS: u32 = 10_000;
 
 /// A program that runs after a role change.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -68,21 +68,10 @@ fn hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
         .has("group")
         .then(|| part::name(&mut table, file, "group"))
         .flatten();
-    let timeout = table.integer(file, "timeout-ms");
+    let next_step = "write a number from 100 to 300000";
+    let timeout_ms = part::bounded(&mut table, file, ("timeout-ms", 100..=300_000), next_step);
     let user = user(&mut table, file);
     table.finish(file);
-    if let Some(given) = timeout
-        .as_ref()
-        .filter(|it| !(100..=300_000).contains(&it.value))
-    {
-        file.report_value(
-            given,
-            InvalidValue::new(
-                "it is outside 100–300000",
-                "write a number from 100 to 300000",
-            ),
-        );
-    }
     let example = "write command = [\"/path/to/program\", \"argument\"]";
     let Some((program, arguments)) = command.split_first() else {
         file.report(
@@ -112,9 +101,7 @@ fn hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
         arguments: arguments.iter().map(|it| it.value.to_owned()).collect(),
         role,
         group: group.map(|it| it.value),
-        timeout: Duration::from_millis(
-            timeout.map_or(DEFAULT_TIMEOUT_MS, |it| it.value.unsigned_abs()),
-        ),
+        timeout: Duration::from_millis(timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS).into()),
         user,
     })
 }

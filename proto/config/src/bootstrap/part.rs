@@ -1,6 +1,7 @@
 //! The parts of `node.toml`: members, HA links, security.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -59,6 +60,22 @@ pub(super) fn path(
         return None;
     }
     Some(given.map(PathBuf::from))
+}
+
+/// Reads `key` as an integer in `range`.
+pub(super) fn bounded(
+    table: &mut Table<'_>,
+    file: &mut SourceFile<'_>,
+    (key, range): (&'static str, RangeInclusive<u32>),
+    next_step: &str,
+) -> Option<u32> {
+    let given = table.integer(file, key)?;
+    let value = given.value.try_into().ok().filter(|it| range.contains(it));
+    if value.is_none() {
+        let reason = format!("it is outside {}–{}", range.start(), range.end());
+        file.report_value(&given, InvalidValue::new(reason, next_step));
+    }
+    value
 }
 
 fn endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<SocketAddr> {
@@ -191,31 +208,21 @@ pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<
 /// Reads the capacity of the session replication queue. Fewer than 100 entries hold only one burst of packets, and ten
 /// million take some gigabytes.
 pub(super) fn replication_queue(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
-    let given = root.integer(file, "replication-queue")?;
-    if !(100..=10_000_000).contains(&given.value) {
-        let fault = InvalidValue::new(
-            "it is outside 100–10000000",
-            "write a number from 100 to 10000000, or remove it for 200000",
-        );
-        file.report_value(&given, fault);
-        return None;
-    }
-    u32::try_from(given.value).ok()
+    let next_step = "write a number from 100 to 10000000, or remove it for 200000";
+    bounded(
+        root,
+        file,
+        ("replication-queue", 100..=10_000_000),
+        next_step,
+    )
 }
 
 /// Reads the round-trip time to the most distant member. The limit of 500 ms covers a satellite link; beyond it,
 /// elections would take too long.
 pub(super) fn rtt_ms(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
-    let given = root.integer(file, "rtt-ms")?;
-    if !(0..=500).contains(&given.value) {
-        let fault = InvalidValue::new(
-            "it is outside 0–500",
-            "write the round-trip time to the farthest member in milliseconds, the same on all members",
-        );
-        file.report_value(&given, fault);
-        return None;
-    }
-    u32::try_from(given.value).ok()
+    let next_step =
+        "write the round-trip time to the farthest member in milliseconds, the same on all members";
+    bounded(root, file, ("rtt-ms", 0..=500), next_step)
 }
 
 /// Reads the Raft election timeout, which is given in milliseconds.
@@ -223,16 +230,10 @@ pub(super) fn election_timeout(
     root: &mut Table<'_>,
     file: &mut SourceFile<'_>,
 ) -> Option<Duration> {
-    let given = root.integer(file, "election-timeout-ms")?;
-    if !(100..=10_000).contains(&given.value) {
-        let fault = InvalidValue::new(
-            "it is outside 100–10000",
-            "write a number from 100 to 10000, the same for every member, or remove it for 400",
-        );
-        file.report_value(&given, fault);
-        return None;
-    }
-    u64::try_from(given.value).ok().map(Duration::from_millis)
+    let next_step =
+        "write a number from 100 to 10000, the same for every member, or remove it for 400";
+    let millis = bounded(root, file, ("election-timeout-ms", 100..=10_000), next_step)?;
+    Some(Duration::from_millis(millis.into()))
 }
 
 /// Reads the security settings: either a `[tls]` table, or an explicit `insecure-lab = true`.

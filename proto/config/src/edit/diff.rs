@@ -79,6 +79,16 @@ impl Changes {
 
     fn list(&mut self, branch: &'static Branch, old: Option<&Block>, new: &Block, path: &Path) {
         let former = |entry: &Block| old?.entry(branch, &entry.keys);
+        // Usually the keys and their order are unchanged, and no entry has to be looked up.
+        if let Some(old) = old
+            && (old.blocks(branch).map(|it| &it.keys)).eq(new.blocks(branch).map(|it| &it.keys))
+        {
+            let pairs = old.blocks(branch).zip(new.blocks(branch));
+            for (old, new) in pairs.filter(|(old, new)| old != new) {
+                self.block(Some(old), new, &path.child(new));
+            }
+            return;
+        }
         let mut staying = Vec::new();
         for entry in old.into_iter().flat_map(|old| old.blocks(branch)) {
             match new.entry(branch, &entry.keys) {

@@ -118,28 +118,18 @@ impl DhcpServer {
             && self.pools.iter().any(|it| it.range.contains(&address))
     }
 
-    /// A unique name for the assignment, pool or subnet of `address`, and its complete options.
-    pub fn scope(&self, address: Ipv4Addr) -> (String, DhcpOptions) {
-        if let Some(assignment) = self.assignments.get(&address) {
-            return (
-                format!("host-{address}"),
-                self.options.overridden_by(&assignment.options),
-            );
-        }
-        match self.pools.iter().find(|it| it.range.contains(&address)) {
-            Some(pool) => (
-                format!("pool-{}", pool.range.start()),
-                self.options.overridden_by(&pool.options),
-            ),
-            None => (
-                format!("subnet-{}", self.address.addr()),
-                self.options.clone(),
-            ),
+    /// The options for `address`: the server's, overridden by those of its assignment or pool.
+    pub fn options_for(&self, address: Ipv4Addr) -> DhcpOptions {
+        let pool = self.pools.iter().find(|it| it.range.contains(&address));
+        let assigned = self.assignments.get(&address).map(|it| &it.options);
+        match assigned.or(pool.map(|it| &it.options)) {
+            Some(inner) => self.options.overridden_by(inner),
+            None => self.options.clone(),
         }
     }
 
-    /// All distinct results of [`DhcpServer::scope`]: one for each pool, each assignment and the subnet.
-    pub fn scopes(&self) -> impl Iterator<Item = (String, DhcpOptions)> {
+    /// The result of [`DhcpServer::options_for`] for each pool, each assignment and the subnet.
+    pub(crate) fn scopes(&self) -> impl Iterator<Item = DhcpOptions> {
         let pools = self.pools.iter().filter_map(|pool| {
             pool.range
                 .clone()
@@ -148,6 +138,6 @@ impl DhcpServer {
         pools
             .chain(self.assignments.keys().copied())
             .chain([self.address.addr()])
-            .map(|it| self.scope(it))
+            .map(|it| self.options_for(it))
     }
 }

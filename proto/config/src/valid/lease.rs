@@ -65,12 +65,6 @@ impl Router {
             .flat_map(|device| &device.network_interfaces)
     }
 
-    /// Whether the router has a DHCP server or a DNS forwarder.
-    pub fn needs_dnsmasq(&self) -> bool {
-        self.all_interfaces()
-            .any(|it| it.dns_forwarder || it.dhcp.server().is_some())
-    }
-
     /// Returns the interfaces that got the address.
     fn add_address(&mut self, giid: Giid, lease: &LeasedAddress) -> Vec<NodeInterface> {
         let (net, mut via) = (IpNet::V4(lease.address), Vec::new());

@@ -14,7 +14,7 @@ pub struct MembershipInterface {
     pub giid: Giid,
     /// Whether the protocol is MLD rather than IGMP.
     pub is_ipv6: bool,
-    /// Whether IGMPv2 or MLDv1 is used.
+    /// Whether IGMP version 2 or MLD version 1 is used.
     pub is_legacy: bool,
     /// Whether this is the proxy's upstream interface, on which it sends membership reports.
     pub is_upstream: bool,

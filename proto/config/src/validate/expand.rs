@@ -35,7 +35,12 @@ pub(super) fn expanded(config: &Block, findings: &mut Findings) -> Block {
         global_id::assign(router, findings);
         default_group(router, findings);
         let (devices, interfaces) = halves(&view::router(router));
-        for route in router.blocks_mut(&SERVICE_ROUTE) {
+        // Entering a block copies it, so routes without a next hop are skipped.
+        let routes = router
+            .blocks(&SERVICE_ROUTE)
+            .filter(|it| it.block(&NEXT_HOP).is_some());
+        for keys in routes.map(|it| it.keys.clone()).collect::<Vec<_>>() {
+            let route = router.enter(&SERVICE_ROUTE, &keys, None);
             add_other_halves(route, &NEXT_HOP, &interfaces, findings);
         }
         // Without `mirror`, a static route through one half exists on that node only.

@@ -57,7 +57,7 @@ fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
                     interface.name
                 ),
                 "give it a utility-ip-address on each node, or remove this setting",
-            ))
+            ));
         }
         Some(_) => {}
     }

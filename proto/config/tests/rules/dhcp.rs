@@ -95,7 +95,7 @@ fn an_assignment_inherits_from_its_pool_and_server() {
         .all_interfaces()
         .find_map(|it| it.dhcp.server())
         .unwrap();
-    let (_, options) = server.scope([192, 0, 2, 9].into());
+    let options = server.options_for([192, 0, 2, 9].into());
     assert_eq!(
         (options.domain_name, options.mtu),
         (Some("pool".into()), Some(1_400))

@@ -78,6 +78,18 @@ pub(super) static LINKS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
+pub(super) static REPLICATION: FamilyInfo = FamilyInfo {
+    path: "ha/replication",
+    title: "Peer Replication Stats",
+    labels: &["stream"],
+    rows: &[
+        counter("exchanges", "times", "Attempts to exchange this state with the peer."),
+        counter("failures", "times", "Exchanges that failed."),
+        gauge("lag", "ms", "How long an exchange has been outstanding; grows while the peer is unreachable."),
+    ],
+};
+
+#[rustfmt::skip]
 pub(super) static SESSION_SYNC: FamilyInfo = FamilyInfo {
     path: "session-sync",
     title: "Session Replication Stats",

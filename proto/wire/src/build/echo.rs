@@ -1,45 +1,13 @@
-//! Builds ICMP echo requests, and replies in place.
+//! Builds ICMP echo replies in place.
 
 use std::net::IpAddr;
 
-use types::{MacAddr, Protocol};
-
-use super::{ChecksumScope, OuterHeaders, TTL};
+use super::TTL;
 use crate::bytes::{array, byte, put};
 use crate::checksum::Change;
 use crate::packet::{IpPacket, Payload};
 use crate::rewrite::{self, RewriteError};
 use crate::{ethernet, icmp, ipv4, ipv6};
-
-/// Writes an echo request into `out`. The MAC address in `to` is that of the next hop. `None` if the addresses are of
-/// different families.
-pub fn echo_request(
-    out: &mut Vec<u8>,
-    from: (MacAddr, IpAddr),
-    to: (MacAddr, IpAddr),
-    (id, sequence): (u16, u16),
-) -> Option<()> {
-    let envelope = OuterHeaders {
-        dst_mac: to.0,
-        src_mac: from.0,
-        src: from.1,
-        dst: to.1,
-        protocol: match to.1 {
-            IpAddr::V4(_) => Protocol::ICMP,
-            IpAddr::V6(_) => Protocol::ICMPV6,
-        },
-        tos: 0,
-        ttl: TTL,
-    };
-    let message = icmp::Echo::new(to.1, id).request(sequence);
-    envelope.write(u16::try_from(message.len()).ok()?, out)?;
-    out.extend(message);
-    match to.1 {
-        // The ICMPv4 checksum has no pseudo-header and is already filled in.
-        IpAddr::V4(_) => Some(()),
-        IpAddr::V6(_) => envelope.write_checksum(icmp::CHECKSUM, ChecksumScope::PseudoHeader, out),
-    }
-}
 
 /// Turns an echo request into its reply in place: swaps the addresses, resets the TTL, and keeps the data and any
 /// checksum error.

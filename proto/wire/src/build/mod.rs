@@ -25,14 +25,13 @@ pub(crate) use arp::arp_probe;
 pub use arp::{arp_reply, arp_request, arp_request_to, gratuitous_arp};
 pub use bfd::{BfdEndpoints, bfd_control};
 pub use echo::echo_reply_in_place;
-pub use echo::echo_request;
 pub use fragments::{FragmentError, fragments};
 pub use icmp_error::{Refusal, icmp_error, icmp_error_allowed};
 pub(crate) use ndp::duplicate_probe;
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
-pub use ping::{PingOptions, ping};
+pub use ping::{PingOptions, echo_request, ping};
 pub use rebuild::{FrameParts, Segment, remake};
 pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
 pub(crate) use tcp::tcp_request;

@@ -1,10 +1,10 @@
-//! Builds the echo requests of ping and traceroute.
+//! Builds ICMP echo requests.
 
 use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders};
+use super::{ChecksumScope, OuterHeaders, TTL};
 use crate::bytes::put16;
 use crate::checksum::Sum;
 use crate::{ethernet, icmp, ipv4};
@@ -24,7 +24,23 @@ pub struct PingOptions {
     pub dont_fragment: bool,
 }
 
-/// Like [`super::echo_request`], with `options`.
+/// Writes an echo request without payload into `out`. The MAC address in `to` is that of the next hop. `None` if the
+/// addresses are of different families.
+pub fn echo_request(
+    out: &mut Vec<u8>,
+    from: (MacAddr, IpAddr),
+    to: (MacAddr, IpAddr),
+    id_and_sequence: (u16, u16),
+) -> Option<()> {
+    let options = PingOptions {
+        ttl: TTL,
+        size: 0,
+        dont_fragment: true,
+    };
+    ping(out, from, to, id_and_sequence, options)
+}
+
+/// Like [`echo_request`], with `options`.
 pub fn ping(
     out: &mut Vec<u8>,
     (src_mac, src): (MacAddr, IpAddr),

@@ -92,13 +92,6 @@ fn token_debug_output_omits_the_secret() {
     assert!(!shown.contains("9, 9"), "{shown}");
 }
 
-#[test]
-fn token_expires_exactly_at_its_expiry_time() {
-    let token = example();
-    assert!(!token.is_expired(token.expires_unix_s - 1));
-    assert!(token.is_expired(token.expires_unix_s));
-}
-
 fn tokens() -> impl Strategy<Value = Token> {
     let address = (any::<IpAddr>(), any::<u16>()).prop_map(SocketAddr::from);
     let name = "[a-z0-9_]{1,20}";

@@ -46,6 +46,7 @@ pub(crate) async fn propose_locally<G: Group>(
     {
         local.traces.insert(key, context);
     }
+    running.wake().await;
     match running.raft.client_write(command).await {
         Ok(response) => ProposeReply::Done(response.data),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {

@@ -225,6 +225,7 @@ mod tests {
             let texts: Vec<_> = texts.iter().map(|text| (*text).to_owned()).collect();
             rejection_of(|join_request| join_request.addresses = texts)
         };
+        let unusable = "not a usable member address";
         let cases = [
             (
                 rejection_of(|q| q.cluster_id = "east".to_owned()),
@@ -253,31 +254,13 @@ mod tests {
                 with_addresses(&["192.0.2.1:1", "192.0.2.1:1"]),
                 "named twice",
             ),
-            (
-                with_addresses(&["0.0.0.0:1"]),
-                "not a usable member address",
-            ),
-            (
-                with_addresses(&["192.0.2.1:0"]),
-                "not a usable member address",
-            ),
-            (
-                with_addresses(&["224.0.0.18:1"]),
-                "not a usable member address",
-            ),
-            (
-                with_addresses(&["255.255.255.255:1"]),
-                "not a usable member address",
-            ),
-            (with_addresses(&["[::]:1"]), "not a usable member address"),
-            (
-                with_addresses(&["[::ffff:0.0.0.0]:1"]),
-                "not a usable member address",
-            ),
-            (
-                with_addresses(&["[ff02::1]:1"]),
-                "not a usable member address",
-            ),
+            (with_addresses(&["0.0.0.0:1"]), unusable),
+            (with_addresses(&["192.0.2.1:0"]), unusable),
+            (with_addresses(&["224.0.0.18:1"]), unusable),
+            (with_addresses(&["255.255.255.255:1"]), unusable),
+            (with_addresses(&["[::]:1"]), unusable),
+            (with_addresses(&["[::ffff:0.0.0.0]:1"]), unusable),
+            (with_addresses(&["[ff02::1]:1"]), unusable),
         ];
         for (failure, reason) in cases {
             assert!(failure.to_string().contains(reason), "{failure}: {reason}");

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{setsockopt, sockopt};
 use rustls::pki_types::ServerName;
@@ -14,27 +15,19 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use types::NodeId;
 
 use super::cancellable::Cancellable;
+use super::channel::{Channel, PING_TIMEOUT};
 use super::link_failure::link_failed;
-use super::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::Tls;
 use crate::network::tls_files;
 use crate::peers::local::LocalState;
-use crate::plan::{Member, MemberKind};
+use crate::plan::Member;
 
 /// The TCP connect timeout, after which the next address is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(150);
-/// A connection is closed if an HTTP/2 ping gets no reply for this long, because a link can fail silently.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(300);
-/// The HTTP/2 ping interval between nodes. If the link fails while a reply is pending, pings are the only traffic that
-/// can reveal it.
-const PING_INTERVAL: Duration = Duration::from_millis(100);
-/// The HTTP/2 ping interval to or from a witness. It is longer, to save resources, and forwarding does not depend on
-/// it.
-const WITNESS_PING_INTERVAL: Duration = Duration::from_secs(2);
 /// `TCP_USER_TIMEOUT` for a member with several addresses. The kernel retransmits after about 200 ms, and closes the
 /// connection if that stays unacknowledged for this long. HA heartbeats detect a failed link much sooner, but do not
 /// run before the first configuration. A member that stops reading for this long also loses its connection, as it would
@@ -49,49 +42,20 @@ pub(super) async fn dial(
     tls: Option<&Tls>,
 ) -> Result<Channel, Status> {
     let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
-    let quiet = local.is_witness() || member.kind == MemberKind::Witness;
-    let endpoint = endpoint(address)?
-        .connect_timeout(2 * connect)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT + 2 * local.timing.rtt)
-        .http2_keep_alive_interval(if quiet {
-            WITNESS_PING_INTERVAL
-        } else {
-            PING_INTERVAL
-        });
     let connecting = async {
-        let local = Arc::clone(local);
-        let member_ips: Vec<_> = member.addresses.iter().map(SocketAddr::ip).collect();
-        match tls {
-            None => {
-                let connector = tower::service_fn(move |_uri| {
-                    let (local, member_ips) = (Arc::clone(&local), member_ips.clone());
-                    async move {
-                        let stream = connect_tcp(&local, address, member_ips.len()).await?;
-                        let stream =
-                            Cancellable::new(stream, link_failed(address.ip(), member_ips, &local));
-                        Ok::<_, io::Error>(TokioIo::new(stream))
-                    }
-                });
-                endpoint.connect_with_connector(connector).await
-            }
-            Some(tls) => {
-                let (member, tls) = (member.clone(), tls.clone());
-                let connector = tower::service_fn(move |_uri| {
-                    let (local, member, tls) = (Arc::clone(&local), member.clone(), tls.clone());
-                    let member_ips = member_ips.clone();
-                    async move {
-                        let stream = connect_tls(&local, &member, address, &tls).await?;
-                        let stream =
-                            Cancellable::new(stream, link_failed(address.ip(), member_ips, &local));
-                        Ok::<_, io::Error>(TokioIo::new(stream))
-                    }
-                });
-                endpoint.connect_with_connector(connector).await
-            }
-        }
+        let member_ips = member.addresses.iter().map(SocketAddr::ip).collect();
+        let failed = link_failed(address.ip(), member_ips, local);
+        let opened = if let Some(tls) = tls {
+            let stream = connect_tls(local, member, address, tls).await?;
+            Channel::open(local, member, Cancellable::new(stream, failed)).await
+        } else {
+            let stream = connect_tcp(local, address, member.addresses.len()).await?;
+            Channel::open(local, member, Cancellable::new(stream, failed)).await
+        };
+        opened.map_err(io::Error::other)
     };
     // Allow twice the TCP connect timeout, to cover the TLS and HTTP/2 handshakes.
-    match tokio::time::timeout(2 * connect, connecting).await {
+    match tokio::time::timeout(2 * connect, connecting.boxed()).await {
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => {
             record_tls_rejection(local, member.id, &error);
@@ -107,7 +71,7 @@ pub(super) async fn dial_once(
     connector: TlsConnector,
     name: ServerName<'static>,
     timeout: Duration,
-) -> Result<Channel, Status> {
+) -> Result<tonic::transport::Channel, Status> {
     let connect = tower::service_fn(move |_uri| {
         let (connector, name) = (connector.clone(), name.clone());
         async move {
@@ -115,7 +79,10 @@ pub(super) async fn dial_once(
             connector.connect(name, stream).await.map(TokioIo::new)
         }
     });
-    let endpoint = endpoint(address)?;
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| unavailable(address, &error.to_string()))?
+        .http2_keep_alive_interval(PING_TIMEOUT)
+        .keep_alive_timeout(PING_TIMEOUT);
     let connecting = endpoint.connect_with_connector(connect);
     match tokio::time::timeout(timeout, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
@@ -125,17 +92,6 @@ pub(super) async fn dial_once(
         )),
         Err(_) => Err(Status::unavailable("no answer")),
     }
-}
-
-fn endpoint(address: SocketAddr) -> Result<Endpoint, Status> {
-    Ok(Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| unavailable(address, &error.to_string()))?
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW))
 }
 
 /// Opens a TCP connection to `address`. If the member has more than one address, sets `TCP_USER_TIMEOUT` for a fast

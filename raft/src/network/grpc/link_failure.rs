@@ -15,7 +15,7 @@ pub(super) fn link_failed(
     address: IpAddr,
     all: Vec<IpAddr>,
     local: &LocalState,
-) -> impl Future<Output = ()> + Send + 'static {
+) -> impl Future<Output = ()> + Send + use<> {
     let mut dead = local.unreachable_addresses.subscribe();
     let should_close = move |dead: &BTreeSet<IpAddr>| {
         dead.contains(&address) && all.iter().any(|other| !dead.contains(other))

@@ -1,6 +1,7 @@
 //! The gRPC client transport, with failover between HA links.
 
 pub(crate) mod cancellable;
+mod channel;
 pub(crate) mod dial;
 mod link_failure;
 pub(crate) mod peer;

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use proto::raft::peering_client::PeeringClient;
 use tokio::sync::Mutex;
 use tonic::Status;
-use tonic::transport::Channel;
 use types::Instant;
 
+use super::channel::{Channel, origin};
 use super::dial::dial;
 use super::tls::Tls;
 use crate::group::MAX_MESSAGE_BYTES;
@@ -88,6 +88,7 @@ impl Peer {
     pub(crate) async fn connected(&self, class: TrafficClass) -> Result<ConnectionHandle, Status> {
         let requested_at = self.local.clock.now();
         let mut connection = self.lane(class).lock().await;
+        connection.channel.take_if(|channel| channel.is_closed());
         let renewed = self.tls.as_ref().map_or(0, Tls::renewal_count);
         let channel = match &connection.channel {
             Some(channel) if connection.credentials_version == renewed => channel.clone(),
@@ -100,7 +101,7 @@ impl Peer {
             }
             None => self.connect(&mut connection, renewed, requested_at).await?,
         };
-        let client = PeeringClient::new(channel.clone())
+        let client = PeeringClient::with_origin(channel.clone(), origin())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         Ok(ConnectionHandle {

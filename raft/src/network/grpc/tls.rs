@@ -169,7 +169,7 @@ fn subject(cluster: &str, name: &Name) -> Option<Subject> {
 /// Reads a member's CA certificate, certificate and key.
 pub(crate) fn read_credentials(files: &TlsFiles) -> Result<Credentials, StartError> {
     let read = |path: &Path| {
-        identity::files::bytes(path).map_err(|source| StartError::TlsFile {
+        runtime::files::bytes(path).map_err(|source| StartError::TlsFile {
             path: path.to_owned(),
             source,
         })
@@ -185,7 +185,7 @@ pub(crate) fn read_credentials(files: &TlsFiles) -> Result<Credentials, StartErr
 
 /// Creates the proof that `node` holds the CA key. Returns `None` without a usable key; loading the signer reports why.
 fn ca_key_proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<Proof> {
-    let key = identity::files::read(&files.issuing.as_ref()?.authority_key).ok()?;
+    let key = runtime::files::read(&files.issuing.as_ref()?.authority_key).ok()?;
     let certificate = credentials.authorities().first()?.clone();
     let authority = Authority::from_pem(node.cluster.clone(), certificate, &key).ok()?;
     Proof::new(&authority, node)

@@ -19,10 +19,10 @@ use proto::raft::{
 };
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use types::NodeId;
 
+use super::channel::{Channel, origin};
 use super::dial::dial_once;
 use super::peer::{ConnectionHandle, Peer};
 use super::status::from_status;
@@ -108,7 +108,7 @@ impl GrpcTransport {
         };
         let connected = self.peer(node)?.connected(TrafficClass::Urgent).await;
         let channel = connected.map_err(|status| from_status(&status))?.channel;
-        let mut client = AdmissionClient::new(channel);
+        let mut client = AdmissionClient::with_origin(channel, origin());
         let reply = with_timeout(RENEWAL_TIMEOUT, client.renew(renewal)).await?;
         Certificate::from_der(reply.certificate.to_vec())
             .map_err(|error| RpcFailure::Broken(error.to_string()))

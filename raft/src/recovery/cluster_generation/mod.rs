@@ -1,19 +1,19 @@
 //! Supervises the control group across forced quorums.
 //!
 //! ```text
-//!   empty store ──► join a lineage, or bootstrap the first one
+//!   empty store ──► join a generation, or bootstrap the first one
 //!        ▲                   │
 //!        │                   ▼
-//!        │             lineage runs ◄── one write: next generation, sole voter, all data kept
+//!        │          generation runs ◄── one write: next generation, sole voter, all data kept
 //!        │                   │                      ▲
 //!        │                   ├── force quorum ──────┘
 //!        │                   ▼
-//!        └── one write: quarantine ◄── another lineage wins
+//!        └── one write: quarantine ◄── another generation wins
 //! ```
 //!
 //! [`ControlSupervisor`] owns and replaces the Raft instance; other modules find it in the instance slot.
-//! `raft_state::step_down` decides which side steps down, and `store::Held` computes the new store.
-//! This module has the tasks, messages and sequencing.
+//! `raft_state::step_down` decides which side steps down, and `store::StoppedInstanceData` computes the new
+//! store. This module has the tasks, messages and sequencing.
 
 mod instance;
 mod quarantine;

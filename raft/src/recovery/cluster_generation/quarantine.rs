@@ -101,7 +101,7 @@ async fn hand_over_one(
         if let ControlOutcome::CandidatesFull { count, bytes } = outcome {
             return Err(CandidateListFull { count, bytes });
         }
-        tracing::warn!(%outcome, lineage = %quarantine.cluster_generation, "a lineage that lost");
+        tracing::warn!(%outcome, lineage = %quarantine.cluster_generation, "handed over a commit of a superseded generation");
         quarantine.handed_over.insert(checksum);
     }
     // Hand over the forced-quorum records after the configurations: on a retry, their presence determines where the

@@ -32,7 +32,7 @@ mod hello_replies;
 
 pub(super) use hello_replies::reported_generations;
 
-/// The interval at which the control group's commit index is polled.
+/// The interval at which the control group's commit index is polled, unless the groups are quiet.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait for all members listed in `node.toml`, before that list is overridden by an older one from the log.
@@ -138,7 +138,7 @@ impl<'a> ClusterGenerationTask<'a> {
             joining.await;
             Wakeup::Joined
         }));
-        work.push(Self::next_tick());
+        work.push(self.next_tick());
         work.push(Self::next_hello_replies(channels.hello_replies.clone()));
         loop {
             self.publish_status();
@@ -175,9 +175,10 @@ impl<'a> ClusterGenerationTask<'a> {
         self.cluster_generation == ClusterGeneration::first(self.supervisor.control.local.member.id)
     }
 
-    fn next_tick<'w>() -> BoxFuture<'w, Wakeup> {
-        Box::pin(async {
-            tokio::time::sleep(POLL_INTERVAL).await;
+    fn next_tick(&self) -> BoxFuture<'a, Wakeup> {
+        let quiet = &self.supervisor.control.local.quiet;
+        Box::pin(async move {
+            quiet.pause(POLL_INTERVAL).await;
             Wakeup::Tick
         })
     }
@@ -263,7 +264,7 @@ impl<'a> ClusterGenerationTask<'a> {
                 None
             }
             Wakeup::Tick => {
-                work.push(Self::next_tick());
+                work.push(self.next_tick());
                 self.running
                     .update_replicated_index(&self.supervisor.control.local);
                 let committed = self.committed();

@@ -17,8 +17,8 @@ use crate::store::files;
 /// The name of sled's data file in the store directory.
 pub(super) const DATA_FILE: &str = "db";
 const TREE: &[u8] = b"control";
-/// The page cache size. Only a few hundred kilobytes are live; sled's default is a gigabyte.
-const CACHE_BYTES: u64 = 64 << 20;
+/// The page cache size. The log and the snapshot are in memory anyway, so only writes use the cache.
+const CACHE_BYTES: u64 = 1 << 20;
 /// The size of the parts into which values are split. A sled leaf has up to 17 values and must stay below 128 KiB.
 const PART_BYTES: usize = 4 << 10;
 /// The length of the part number that is appended to each key.

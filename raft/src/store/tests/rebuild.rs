@@ -112,7 +112,7 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
     }
 }
 
-/// Opens the store from the directory layout that each step of a replacement leaves; see the table in `folder.rs`.
+/// Opens the store from the directory layout that each step of a replacement leaves; see the table in `directory.rs`.
 #[test]
 fn interrupted_directory_replacement_is_completed_or_rolled_back() {
     for kind in KINDS {

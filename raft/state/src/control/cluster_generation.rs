@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The higher generation always wins. Between equal generations, bootstrap node and incarnation do not matter: the
-//! higher [`Standing`] wins, which both nodes evaluate identically.
+//! higher [`GenerationRank`] wins, which both nodes evaluate identically.
 
 use core::cmp::Ordering;
 use core::fmt;

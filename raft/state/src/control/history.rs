@@ -21,13 +21,6 @@ impl History {
     /// Maximum total size of the texts, in bytes. The running configuration is kept regardless of its size.
     pub const MAX_BYTES: usize = 16 << 20;
 
-    /// A history that begins with `record`, if there is one.
-    pub(super) fn starting_with(record: Option<ConfigRecord>) -> Self {
-        Self {
-            records: record.map(Hashed::new).into_iter().collect(),
-        }
-    }
-
     /// The running configuration.
     pub fn newest(&self) -> Option<&ConfigRecord> {
         self.records.back().map(|record| &**record)

@@ -146,7 +146,7 @@ pub struct Members {
     tokens: BTreeMap<Fingerprint, TokenRecord>,
     /// The highest member ID ever assigned.
     highest_id: u8,
-    /// The most recent removals and replacements. Snapshot version 2 ends before this field.
+    /// The most recent removals and replacements.
     removals: Vec<MemberRemoval>,
 }
 
@@ -250,7 +250,8 @@ impl Members {
     }
 
     /// The member that has this certificate listed, regardless of the ID that its presenter claims.
-    pub fn owner_of(&self, certificate: Fingerprint) -> Option<&MemberRecord> {
+    #[cfg(test)]
+    pub(super) fn owner_of(&self, certificate: Fingerprint) -> Option<&MemberRecord> {
         self.iter().find(|record| {
             !record.certificates.is_empty() && record.allows_certificate(certificate)
         })

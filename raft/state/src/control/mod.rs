@@ -18,9 +18,6 @@ mod members;
 mod role_change;
 mod state;
 pub mod step_down;
-mod version1;
-mod version2;
-mod versions3to9;
 
 pub use candidate::{Candidate, Candidates};
 pub use cluster_generation::{ClusterGeneration, GenerationRank};

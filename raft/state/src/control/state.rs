@@ -18,7 +18,6 @@ use super::history::History;
 use super::maintenance::MaintenanceWindows;
 use super::members::Members;
 use super::role_change::RoleChanges;
-use super::{version1, version2, versions3to9};
 use crate::checksum::Checksum;
 use crate::cluster::Incarnation;
 use crate::snapshot::{SnapshotError, Versioned};
@@ -301,13 +300,15 @@ impl ControlState {
 
 /// Extension tag of the cluster version, a big-endian `u32`.
 const CLUSTER_VERSION_TAG: u8 = 1;
+/// The snapshot version of cluster version 13, which has no extensions.
+const V13_FORMAT: u8 = 9;
 
 impl Versioned for ControlState {
     const VERSION: u8 = 10;
 
     fn format_version(&self) -> u8 {
         if self.cluster_version == ClusterVersion::V13 {
-            9
+            V13_FORMAT
         } else {
             Self::VERSION
         }
@@ -333,10 +334,8 @@ impl Versioned for ControlState {
     }
 
     fn decode_older(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
-        match version {
-            version1::VERSION => Some(version1::decode(content)),
-            version2::VERSION => Some(version2::decode(content)),
-            _ => versions3to9::decode(version, content),
-        }
+        // No release wrote an older version.
+        (version == V13_FORMAT)
+            .then(|| postcard::from_bytes(content).map_err(SnapshotError::Damaged))
     }
 }

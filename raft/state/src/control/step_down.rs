@@ -75,11 +75,6 @@ impl StepDownMachine {
         }
     }
 
-    /// The cluster generation that this node belongs to.
-    pub const fn cluster_generation(&self) -> ClusterGeneration {
-        self.cluster_generation
-    }
-
     /// Whether proposals are refused because this node may have to step down.
     pub const fn is_frozen(&self) -> bool {
         match self.phase {

@@ -140,20 +140,13 @@ impl FaultTrial {
                 again.initial_epoch = self.stored_epochs[node];
                 world.restart(node, again);
             }
-            Fault::Link { node, member, up }
-                if world.nodes[node].links[usize::from(member)] != up =>
-            {
-                world.set_link(node, member, up);
-            }
+            Fault::Link { node, member, up } => change_link(world, node, member, up),
             Fault::Switch { first, member, up } => {
-                for node in [first, 1 - first] {
-                    if world.nodes[node].links[usize::from(member)] != up {
-                        world.set_link(node, member, up);
-                    }
-                }
+                change_link(world, first, member, up);
+                change_link(world, 1 - first, member, up);
             }
             Fault::Lan { member, rx_blocked } => {
-                world.lan_rx_blocked[usize::from(member)] = rx_blocked
+                world.lan_rx_blocked[usize::from(member)] = rx_blocked;
             }
             Fault::Ha { rx_blocked } => world.ha_rx_blocked = rx_blocked,
             Fault::Sleep { node, millis } => {
@@ -184,7 +177,7 @@ impl FaultTrial {
             Fault::Maintenance { node, begins } if world.nodes[node].alive => {
                 world.dispatch(node, Event::Maintenance(begins));
             }
-            Fault::Start(_) | Fault::Link { .. } | Fault::Maintenance { .. } => {}
+            Fault::Start(_) | Fault::Maintenance { .. } => {}
         }
     }
 
@@ -344,5 +337,11 @@ impl FaultTrial {
             *since = keeps.then(|| since.unwrap_or(now));
         }
         Ok(())
+    }
+}
+
+fn change_link(world: &mut Simulation, node: usize, member: u8, up: bool) {
+    if world.nodes[node].links[usize::from(member)] != up {
+        world.set_link(node, member, up);
     }
 }

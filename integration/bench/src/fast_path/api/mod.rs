@@ -140,12 +140,8 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
             && (made < args.visits.into() || stats.recoveries < args.reconnects)
         {
             progress.step(&burst_progress(args, pace, made, stats.recoveries));
-            let packets = (&mut offer, &mut carousel);
-            batches.push(bench.measure_bursts(
-                &network,
-                (&client_mix, pace, &mut stats),
-                packets,
-            )?);
+            let clients = (&client_mix, pace, &mut stats);
+            batches.push(bench.measure_bursts(&network, clients, (&mut offer, &mut carousel))?);
         }
         running.check()?;
         let detached = bench.detached_sessions(&running)?;

@@ -74,9 +74,7 @@ impl Relay {
             rx,
             tx: RawSocket::open_send_only(if_nametoindex("wan0")?)?,
             batch: RxBatch::default(),
-            flows: (mode == RxMode::DriverAndMap)
-                .then(|| program.flows())
-                .transpose()?,
+            flows: (mode == RxMode::DriverAndMap).then(|| program.flows()),
             device,
             _program: (program, gate),
         })

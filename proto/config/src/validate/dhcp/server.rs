@@ -120,9 +120,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                         .sum::<usize>()
                         > MAX_CUSTOM_BYTES
             };
-            if build(address, entry)
-                .is_ok_and(|server| server.scopes().any(|(_, it)| is_too_long(it)))
-            {
+            if build(address, entry).is_ok_and(|server| server.scopes().any(is_too_long)) {
                 findings.error(entry.block_problem(format!("a client would get more than {MAX_ROUTES} routes or {MAX_CUSTOM_BYTES} bytes of custom options"), "remove some"));
             }
         }

@@ -5,8 +5,8 @@
 
 use std::path::PathBuf;
 
-use identity::files;
 use parking_lot::Mutex;
+use runtime::files;
 use tokio::sync::Notify;
 use types::{Fingerprint, Name};
 

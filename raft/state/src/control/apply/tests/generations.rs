@@ -95,14 +95,12 @@ fn snapshot_with_an_unknown_format_version_is_refused() {
     state.apply(&claim_port_blocks(B, 0, 3));
     let mut bytes = state.encode().unwrap();
     assert_eq!(ControlState::decode(&bytes), Ok(state));
-    *bytes.first_mut().unwrap() = 99;
-    assert_eq!(
-        ControlState::decode(&bytes),
-        Err(SnapshotError::Version {
-            found: 99,
-            known: ControlState::VERSION
-        })
-    );
+    for found in [8, 99] {
+        *bytes.first_mut().unwrap() = found;
+        let known = ControlState::VERSION;
+        let refused = SnapshotError::Version { found, known };
+        assert_eq!(ControlState::decode(&bytes), Err(refused));
+    }
     assert_eq!(ControlState::decode(&[]), Err(SnapshotError::Empty));
 }
 

@@ -1,0 +1,166 @@
+//! The kernel's flow table of one address family, which can be replaced by a larger one while it is in use.
+//!
+//! A BPF hash map allocates 16 bytes per entry of its capacity when it is created, and cannot grow. The programs
+//! therefore find the map in an array, and also search its predecessor while the flows are moved.
+
+use std::io;
+use std::marker::PhantomData;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+use parking_lot::{RwLock, RwLockWriteGuard};
+
+use crate::layout::Plain;
+use crate::syscall::{create_hash, delete, insert, list, lookup, set_inner, take, update};
+
+/// The positions in the array of maps, as in `maps.h`.
+const CURRENT: u32 = 0;
+const PREVIOUS: u32 = 1;
+/// The number of entries that a scan reads per system call.
+const SCAN_BATCH_SIZE: usize = 4096;
+/// The number of flows that are moved under one lock. Each takes two system calls.
+const MOVE_BATCH_SIZE: usize = 32;
+
+/// A flow table, shared by the session processors.
+#[derive(Debug)]
+pub(crate) struct FlowTable<K, V> {
+    name: &'static str,
+    outer: OwnedFd,
+    /// Locked for writing while flows are moved, so that a flow cannot reappear after its removal.
+    maps: RwLock<Maps>,
+    entry: PhantomData<(K, V)>,
+}
+
+#[derive(Debug)]
+struct Maps {
+    current: OwnedFd,
+    previous: Option<OwnedFd>,
+    capacity: u32,
+}
+
+impl Maps {
+    fn newest_first(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        [&self.current]
+            .into_iter()
+            .chain(&self.previous)
+            .map(AsFd::as_fd)
+    }
+}
+
+impl<K: Plain, V: Plain> FlowTable<K, V> {
+    /// Creates the table in the array `outer`. The kernel checks the sizes of `K` and `V` against the program's.
+    pub(crate) fn new(name: &'static str, outer: OwnedFd, capacity: u32) -> io::Result<Self> {
+        let current = create_hash::<K, V>(name, capacity)?;
+        set_inner(outer.as_fd(), CURRENT, Some(current.as_fd()))?;
+        let maps = RwLock::new(Maps {
+            current,
+            previous: None,
+            capacity,
+        });
+        Ok(Self {
+            name,
+            outer,
+            maps,
+            entry: PhantomData,
+        })
+    }
+
+    pub(crate) fn get(&self, key: &K) -> io::Result<Option<V>> {
+        let maps = self.maps.read();
+        let found = maps
+            .newest_first()
+            .find_map(|map| lookup(map, key).transpose());
+        found.transpose()
+    }
+
+    /// Removes a flow and returns it.
+    pub(crate) fn take(&self, key: &K) -> io::Result<Option<V>> {
+        let maps = self.maps.read();
+        let mut maps = maps.newest_first();
+        maps.try_fold(None, |newer, map| Ok(newer.or(take(map, key)?)))
+    }
+
+    /// Inserts or overwrites flows. Returns the number written, which is less than all on an error.
+    pub(crate) fn update(&self, keys: &[K], values: &[V]) -> (usize, io::Result<()>) {
+        update(self.maps.read().current.as_fd(), keys, values)
+    }
+
+    pub(crate) fn delete(&self, keys: &[K]) {
+        for map in self.maps.read().newest_first() {
+            let mut rest = keys;
+            while !rest.is_empty() {
+                let (done, result) = delete(map, rest);
+                // A missing key stops the batch; skip it and continue with the rest.
+                let stopped = usize::from(result.is_err());
+                rest = rest.get(done + stopped..).unwrap_or_default();
+            }
+        }
+    }
+
+    /// Runs `work` while all flows are in the current map; `None` if they are being moved.
+    pub(crate) fn unless_growing<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        let maps = self.maps.read();
+        maps.previous.is_none().then(work)
+    }
+
+    /// Removes the flows that `keeps` rejects, and returns their number.
+    pub(crate) fn sweep(&self, keeps: impl Fn(&K, &V) -> bool) -> io::Result<usize> {
+        let (map, mut swept) = (self.maps.read().current.try_clone()?, 0);
+        Self::scan(map.as_fd(), |keys, values| {
+            let stale = keys
+                .iter()
+                .zip(values)
+                .filter(|(key, value)| !keeps(key, value));
+            let stale: Vec<_> = stale.map(|(key, _)| *key).collect();
+            self.delete(&stale);
+            swept += stale.len();
+        })?;
+        Ok(swept)
+    }
+
+    /// Moves the flows, with their counters, to a map for `capacity` flows, unless the current one is as large. Only one
+    /// thread may call this.
+    pub(crate) fn grow(&self, capacity: u32) -> io::Result<()> {
+        if self.maps.read().capacity >= capacity {
+            return Ok(());
+        }
+        let old = self.maps.read().current.try_clone()?;
+        let new = create_hash::<K, V>(self.name, capacity)?;
+        self.maps.write().previous = Some(old.try_clone()?);
+        set_inner(self.outer.as_fd(), PREVIOUS, Some(old.as_fd()))?;
+        set_inner(self.outer.as_fd(), CURRENT, Some(new.as_fd()))?;
+        {
+            let mut maps = self.maps.write();
+            (maps.current, maps.capacity) = (new, capacity);
+        }
+        // A flow that is lost here is offloaded again by its next packet.
+        let moved = Self::scan(old.as_fd(), |keys, _| {
+            for keys in keys.chunks(MOVE_BATCH_SIZE) {
+                let maps = self.maps.write();
+                for key in keys {
+                    if let Ok(Some(value)) = take::<K, V>(old.as_fd(), key) {
+                        let _has_newer = insert(maps.current.as_fd(), key, &value);
+                    }
+                }
+                RwLockWriteGuard::unlock_fair(maps);
+            }
+        });
+        set_inner(self.outer.as_fd(), PREVIOUS, None)?;
+        self.maps.write().previous = None;
+        moved
+    }
+
+    /// Passes the entries of `map` to `each` in batches.
+    fn scan(map: BorrowedFd<'_>, mut each: impl FnMut(&[K], &[V])) -> io::Result<()> {
+        let mut keys = vec![K::default(); SCAN_BATCH_SIZE];
+        let mut values = vec![V::default(); SCAN_BATCH_SIZE];
+        let mut from = None;
+        loop {
+            let (count, next) = list(map, from, &mut keys, &mut values)?;
+            each(keys.get(..count).unwrap_or_default(), &values);
+            if next.is_none() {
+                return Ok(());
+            }
+            from = next;
+        }
+    }
+}

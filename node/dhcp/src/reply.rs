@@ -1,0 +1,112 @@
+//! Composes the server's replies (RFC 2131 §4.3.1, table 3).
+
+#[cfg(test)]
+mod tests;
+
+use std::net::Ipv4Addr;
+
+use config::valid::{DhcpOptions, DhcpServer};
+use ipnet::Ipv4Net;
+use wire::dhcp::{Kind, Message, option};
+
+use crate::server::Decision;
+
+/// The reply to `request`, if `decision` has one.
+pub(crate) fn compose(
+    server: &DhcpServer,
+    request: &Message,
+    decision: Decision,
+) -> Option<Message> {
+    let (kind, address) = match decision {
+        Decision::Offer(address) => (Kind::OFFER, Some(address)),
+        Decision::Ack(address) | Decision::Inform(address) => (Kind::ACK, Some(address)),
+        Decision::Nak => (Kind::NAK, None),
+        Decision::Probe(_) | Decision::Recorded | Decision::Exhausted | Decision::Ignore => {
+            return None;
+        }
+    };
+    let mut reply = Message::new(kind, request.xid, request.chaddr);
+    reply.broadcast = request.broadcast;
+    if let Decision::Inform(address) = decision {
+        reply.ciaddr = address;
+    } else if let Some(address) = address {
+        reply.yiaddr = address;
+        if kind == Kind::ACK {
+            reply.ciaddr = request.ciaddr;
+        }
+        let seconds = server.lease_seconds;
+        reply.set(option::LEASE_TIME, seconds.to_be_bytes());
+        reply.set(option::RENEWAL_TIME, (seconds / 2).to_be_bytes());
+        reply.set(
+            option::REBINDING_TIME,
+            (seconds - seconds / 8).to_be_bytes(),
+        );
+    }
+    if let Some(address) = address {
+        add_parameters(&mut reply, server, request, server.options_for(address));
+    }
+    reply.set(option::SERVER_ID, server.address.addr().octets());
+    // RFC 6842, and RFC 3046 §2.2 for switches that add the relay agent option.
+    for code in [option::CLIENT_ID, option::RELAY_AGENT] {
+        if let Some(value) = request.get(code) {
+            reply.set(code, value);
+        }
+    }
+    Some(reply)
+}
+
+/// Adds the subnet, the server's name and the custom options. Other options are limited to the client's parameter
+/// request list, if it has sent one.
+fn add_parameters(
+    reply: &mut Message,
+    server: &DhcpServer,
+    request: &Message,
+    options: DhcpOptions,
+) {
+    reply.set(option::SUBNET_MASK, server.address.netmask().octets());
+    reply.set(
+        option::BROADCAST_ADDRESS,
+        server.address.broadcast().octets(),
+    );
+    let mut offer = |code, value: Vec<u8>| {
+        let requested = request.get(option::PARAMETERS);
+        if !value.is_empty() && requested.is_none_or(|codes| codes.contains(&code)) {
+            reply.set(code, value);
+        }
+    };
+    for (code, addresses) in &options.servers {
+        offer(*code, addresses.iter().flat_map(Ipv4Addr::octets).collect());
+    }
+    if let Some(name) = &options.domain_name {
+        offer(option::DOMAIN_NAME, name.as_str().into());
+    }
+    if let Some(mtu) = options.mtu {
+        offer(option::INTERFACE_MTU, mtu.to_be_bytes().into());
+    }
+    offer(option::CLASSLESS_ROUTES, classless_routes(&options));
+    reply.options.extend(options.custom);
+    let name = server.name.iter().flat_map(|it| it.as_str().bytes());
+    for (field, byte) in reply.sname.iter_mut().zip(name) {
+        *field = byte;
+    }
+}
+
+/// The value of option 121 (RFC 3442). It includes the default route, because a client that uses it ignores option 3.
+fn classless_routes(options: &DhcpOptions) -> Vec<u8> {
+    let mut routes = options.routes.clone();
+    let gateway = options
+        .servers
+        .get(&option::ROUTER)
+        .and_then(|it| it.first());
+    if let Some(gateway) = gateway.filter(|_| !routes.is_empty()) {
+        routes.entry(Ipv4Net::default()).or_insert(*gateway);
+    }
+    let mut value = Vec::new();
+    for (prefix, gateway) in routes {
+        let significant = prefix.prefix_len().div_ceil(8).into();
+        value.push(prefix.prefix_len());
+        value.extend(prefix.addr().octets().into_iter().take(significant));
+        value.extend(gateway.octets());
+    }
+    value
+}

@@ -1,0 +1,173 @@
+//! Tests of the replies. The fixed option values are those that dnsmasq 2.90 sends for the same settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::valid::DhcpPool;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use types::MacAddr;
+
+use super::*;
+
+const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 50);
+
+fn ip(last: u8) -> Ipv4Addr {
+    Ipv4Addr::new(192, 0, 2, last)
+}
+
+fn server() -> DhcpServer {
+    let routes = [("198.51.100.128/25", ip(9)), ("198.18.0.0/15", ip(8))];
+    DhcpServer {
+        address: "192.0.2.1/24".parse().unwrap(),
+        lease_seconds: 3_600,
+        name: Some("boot".into()),
+        options: DhcpOptions {
+            servers: [(3, vec![ip(1), ip(2)]), (6, vec![]), (42, vec![ip(4)])].into(),
+            domain_name: Some("office.example".into()),
+            mtu: None,
+            routes: routes.map(|(net, via)| (net.parse().unwrap(), via)).into(),
+            custom: [(67, b"a,b".to_vec())].into(),
+        },
+        pools: vec![DhcpPool {
+            range: CLIENT..=CLIENT,
+            options: DhcpOptions {
+                mtu: Some(1_400),
+                ..DhcpOptions::default()
+            },
+        }],
+        assignments: BTreeMap::new(),
+    }
+}
+
+fn request() -> Message {
+    Message::new(Kind::REQUEST, 7, MacAddr([2; 6]))
+}
+
+fn codes(request: &Message, decision: Decision) -> Vec<u8> {
+    let reply = compose(&server(), request, decision).unwrap();
+    reply.options.into_keys().collect()
+}
+
+#[test]
+fn a_client_without_a_request_list_gets_every_option() {
+    let reply = compose(&server(), &request(), Decision::Offer(CLIENT)).unwrap();
+    let routes = [
+        0, 192, 0, 2, 1, 15, 198, 18, 192, 0, 2, 8, 25, 198, 51, 100, 128, 192, 0, 2, 9,
+    ];
+    let expected: [(u8, &[u8]); 13] = [
+        (1, &[255, 255, 255, 0]),
+        (3, &[192, 0, 2, 1, 192, 0, 2, 2]),
+        (15, b"office.example"),
+        (26, &[5, 120]),
+        (28, &[192, 0, 2, 255]),
+        (42, &[192, 0, 2, 4]),
+        (51, &[0, 0, 0x0e, 0x10]),
+        (53, &[2]),
+        (54, &[192, 0, 2, 1]),
+        (58, &[0, 0, 0x07, 0x08]),
+        (59, &[0, 0, 0x0c, 0x4e]),
+        (67, b"a,b"),
+        (121, &routes),
+    ];
+    let expected = expected.map(|(code, value)| (code, value.to_vec()));
+    assert_eq!(reply.options, BTreeMap::from(expected));
+    assert!(reply.sname.starts_with(b"boot\0") && reply.file == [0; 128]);
+}
+
+#[test]
+fn each_kind_of_reply_has_its_addresses_and_options() {
+    let (mut request, none) = (request(), Ipv4Addr::UNSPECIFIED);
+    request.ciaddr = CLIENT;
+    request.set(option::PARAMETERS, [3, 6, 12, 51]);
+    let lease: &[u8] = &[1, 3, 28, 51, 53, 54, 58, 59, 67];
+    for (decision, kind, addresses, expected) in [
+        (Decision::Offer(CLIENT), Kind::OFFER, [none, CLIENT], lease),
+        (Decision::Ack(CLIENT), Kind::ACK, [CLIENT, CLIENT], lease),
+        (
+            Decision::Inform(CLIENT),
+            Kind::ACK,
+            [CLIENT, none],
+            &[1, 3, 28, 53, 54, 67],
+        ),
+        (Decision::Nak, Kind::NAK, [none, none], &[53, 54]),
+    ] {
+        let reply = compose(&server(), &request, decision).unwrap();
+        assert_eq!(
+            (reply.kind(), [reply.ciaddr, reply.yiaddr]),
+            (Some(kind), addresses)
+        );
+        assert_eq!([reply.siaddr, reply.giaddr], [none, none]);
+        assert_eq!(codes(&request, decision), expected);
+    }
+    assert_eq!(compose(&server(), &request, Decision::Exhausted), None);
+}
+
+fn random_bytes(rng: &mut StdRng, max_len: usize) -> Vec<u8> {
+    (0..rng.random_range(0..=max_len))
+        .map(|_| rng.random())
+        .collect()
+}
+
+/// Decodes option 121.
+fn routes(mut bytes: &[u8]) -> BTreeMap<Ipv4Net, Ipv4Addr> {
+    let mut routes = BTreeMap::new();
+    while let [length, rest @ ..] = bytes {
+        let (significant, rest) = rest.split_at(usize::from(*length + 7) / 8);
+        let (gateway, rest) = rest.split_first_chunk::<4>().unwrap();
+        let mut octets = [0; 4];
+        octets[..significant.len()].copy_from_slice(significant);
+        routes.insert(
+            Ipv4Net::new(octets.into(), *length).unwrap(),
+            (*gateway).into(),
+        );
+        bytes = rest;
+    }
+    routes
+}
+
+#[test]
+fn random_replies_survive_encoding_and_fit_one_packet() {
+    for seed in 0..1_000 {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let (mut server, mut request) = (server(), request());
+        for _ in 0..rng.random_range(0..=22) {
+            let prefix = Ipv4Net::new(rng.random::<u32>().into(), rng.random_range(0..=32));
+            server
+                .options
+                .routes
+                .insert(prefix.unwrap().trunc(), ip(rng.random()));
+        }
+        server.options.custom = [(43, random_bytes(rng, 398))].into();
+        (request.xid, request.broadcast) = (rng.random(), rng.random());
+        request.set(option::PARAMETERS, random_bytes(rng, 300));
+        // A maximum message size removes no option.
+        request.set(57, 576_u16.to_be_bytes());
+        request.set(option::CLIENT_ID, random_bytes(rng, 64));
+        request.set(option::RELAY_AGENT, random_bytes(rng, 300));
+
+        let reply = compose(&server, &request, Decision::Ack(CLIENT)).unwrap();
+        let bytes = reply.encode();
+        assert!(bytes.len() <= 1_472, "seed {seed}");
+        assert_eq!(Message::parse(&bytes).as_ref(), Some(&reply), "seed {seed}");
+        assert_eq!(
+            (reply.xid, reply.broadcast),
+            (request.xid, request.broadcast)
+        );
+        for code in [option::CLIENT_ID, option::RELAY_AGENT] {
+            assert_eq!(reply.get(code), request.get(code), "seed {seed}");
+        }
+        assert_eq!(
+            reply.options[&43], server.options.custom[&43],
+            "seed {seed}"
+        );
+        let mut expected = BTreeSet::from([3, 15, 26, 42, 121]);
+        expected.retain(|code| request.options[&option::PARAMETERS].contains(code));
+        expected.extend([1, 28, 43, 51, 53, 54, 58, 59, 61, 82]);
+        assert!(reply.options.keys().eq(&expected), "seed {seed}");
+        if let Some(value) = reply.get(option::CLASSLESS_ROUTES) {
+            let mut expected = server.options.routes;
+            expected.entry(Ipv4Net::default()).or_insert(ip(1));
+            assert_eq!(routes(value), expected, "seed {seed}");
+        }
+    }
+}

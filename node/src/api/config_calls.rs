@@ -1,0 +1,98 @@
+//! The handlers of the configuration calls, which [`super::configure`] implements.
+
+use ops::{ApiError, CallContext, Commit, Handler};
+use proto::ops::{
+    CommitConfigReply, CommitConfigRequest, CompareConfigReply, CompareConfigRequest,
+    ConfigHistoryReply, ConfigReply, ConfigSchemaReply, ConfirmConfigReply, ConfirmConfigRequest,
+    PreviewConfigReply, PreviewConfigRequest, ShowConfigCommittedRequest, ShowConfigHistoryRequest,
+    ShowConfigRequest, ShowConfigSchemaRequest,
+};
+use tracing::Instrument as _;
+use types::Revision;
+
+use super::Api;
+use super::configure::commit::{answer_committed, answer_config, commit_config, run_blocking};
+use super::configure::history::{answer_compare, answer_config_history, confirm_config};
+use super::configure::preview::preview_config;
+use super::configure::schema::config_schema;
+use crate::status::{NodeView, Query};
+use crate::telemetry::collect::services::count_commit;
+use crate::telemetry::spans::{commit_span, record_commit};
+
+impl Handler<CommitConfigRequest> for Api {
+    async fn handle(
+        &self,
+        request: CommitConfigRequest,
+        call: &CallContext,
+    ) -> Result<CommitConfigReply, ApiError> {
+        let (commit, by) = (Commit::new(request, &call.caller), call.caller.to_string());
+        // The request may contain secrets, so the audit log gets only its outcome.
+        let is_audited = !commit.dry_run;
+        if is_audited {
+            call.audit(String::new());
+        }
+        let (started, span) = (self.view.clock.now(), commit_span(&commit, &by));
+        let reply = commit_config(self, commit, by)
+            .instrument(span.clone())
+            .await;
+        record_commit(&span, reply.as_ref().ok());
+        let reply = reply?;
+        count_commit(
+            &self.telemetry,
+            &reply.outcome,
+            self.view.clock.now() - started,
+        );
+        if is_audited {
+            call.audit(format!("({}, revision {})", reply.outcome, reply.revision));
+        }
+        Ok(reply)
+    }
+}
+
+impl Handler<ConfirmConfigRequest> for Api {
+    async fn handle(
+        &self,
+        _: ConfirmConfigRequest,
+        call: &CallContext,
+    ) -> Result<ConfirmConfigReply, ApiError> {
+        confirm_config(self, call.caller.clone()).await
+    }
+}
+
+impl Query for ShowConfigRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ConfigReply, ApiError> {
+        answer_config(ctx, self.candidate.as_deref())
+    }
+}
+
+impl Query for ShowConfigCommittedRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ConfigReply, ApiError> {
+        answer_committed(ctx)
+    }
+}
+
+impl Query for ShowConfigHistoryRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<ConfigHistoryReply, ApiError> {
+        Ok(answer_config_history(ctx))
+    }
+}
+
+impl Query for ShowConfigSchemaRequest {
+    async fn answer(self, _: &NodeView) -> Result<ConfigSchemaReply, ApiError> {
+        Ok(config_schema())
+    }
+}
+
+impl Query for CompareConfigRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<CompareConfigReply, ApiError> {
+        let (view, old, new) = (ctx.clone(), self.old.map(Revision), self.new.map(Revision));
+        run_blocking(move || answer_compare(&view, old, new)).await
+    }
+}
+
+impl Query for PreviewConfigRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<PreviewConfigReply, ApiError> {
+        let view = ctx.clone();
+        run_blocking(move || preview_config(&view, self)).await
+    }
+}

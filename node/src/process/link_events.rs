@@ -1,0 +1,55 @@
+//! Notifies other actors of the kernel's changes of links, addresses and forwarding sysctls.
+
+use std::io;
+
+use nix::libc;
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
+use runtime::actor::Event;
+use runtime::{Actor, Clock, Subsystem, watch};
+use types::Instant;
+
+const GROUPS: [u32; 5] = [
+    libc::RTNLGRP_LINK,
+    libc::RTNLGRP_IPV4_IFADDR,
+    libc::RTNLGRP_IPV6_IFADDR,
+    libc::RTNLGRP_IPV4_NETCONF,
+    libc::RTNLGRP_IPV6_NETCONF,
+];
+
+/// Reads netlink events. It discards their content, because its readers query the devices that they need.
+pub(crate) struct LinkWatcher {
+    socket: TokioSocket,
+    changes: watch::Sender<()>,
+}
+
+impl LinkWatcher {
+    /// Starts the actor, and returns its notifications.
+    pub(crate) fn start(
+        clock: Clock,
+        subsystem: &mut Subsystem,
+    ) -> io::Result<watch::Receiver<()>> {
+        let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
+        socket.socket_mut().bind_auto()?;
+        for group in GROUPS {
+            socket.socket_mut().add_membership(group)?;
+        }
+        let (changes, receiver) = watch::channel(());
+        subsystem.spawn_actor("link-events", clock, Self { socket, changes });
+        Ok(receiver)
+    }
+}
+
+impl Actor for LinkWatcher {
+    type Message = ();
+
+    async fn receive(&mut self) -> Option<()> {
+        // An error means that the socket's queue has overflowed, so something has changed too.
+        let _event_or_overflow = self.socket.recv_from_full().await;
+        Some(())
+    }
+
+    async fn handle(&mut self, _: Event<()>, _: Instant) {
+        self.changes.send(());
+    }
+}

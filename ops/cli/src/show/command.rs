@@ -1,0 +1,457 @@
+//! The `show` commands: the help text of each, its API call and its view.
+
+use clap::Subcommand;
+use proto::ops::{
+    ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest, ShowDhcpRequest,
+    ShowDropsRequest, ShowFirewallRequest, ShowHaDriftRequest, ShowHaExplainRequest,
+    ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest,
+    ShowMulticastRequest, ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest,
+    ShowProcessorsRequest, ShowRecentDropsRequest, ShowRedundancyGroupsRequest,
+    ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest, ShowServicesRequest,
+    ShowSessionRecordsRequest, ShowStatsRequest, ShowTenantsRequest, ShowVersionRequest,
+    ShowVrrpRequest,
+};
+
+use super::{Page, Query, requests};
+use crate::args::{
+    AlarmsArgs, BgpView, ConfigArgs, DeviceInterfaceArgs, DropsArgs, EventsArgs, FibArgs, HaArgs,
+    HaView, MetricsView, NamedArgs, OspfView, RibArgs, RibPart, RoutingView, SessionsArgs,
+    ShowOptions, StatsArgs, SystemArgs, SystemView, UtilizationView, VrrpArgs,
+};
+use crate::failure::Failure;
+use crate::view::{self, PartialView};
+
+/// Show the state of a running node.
+#[derive(Clone, Debug, Subcommand)]
+#[command(after_help = "Exit status:
+  0 success   1 the node could not answer   2 usage   3 not reachable   4 not permitted
+  6 with --node all: one node did not answer
+
+Examples:
+  tandem show ha
+  tandem show sessions --service web --rows 10
+  tandem show cluster --json --socket /run/tandem/a.sock
+  tandem show vrrp --watch 1")]
+pub enum ShowCommand {
+    /// Show HA status, failed checks, node roles, HA links and recent failovers.
+    #[command(after_help = "Examples:
+  tandem show ha                   protection status and failed checks
+  tandem show ha --json | jq .verdict
+  tandem show ha --watch 1         follow a switchover
+  tandem show ha explain           predicted effect of each failure
+  tandem show ha drift             session consistency between the nodes
+  tandem show ha links             heartbeat loss per HA link")]
+    Ha(HaArgs),
+    /// Show VRRP virtual routers: state, priority and advertisement counters.
+    #[command(after_help = "Examples:
+  tandem show vrrp
+  tandem show vrrp detail          timers, addresses, invalid advertisements by reason
+  tandem show vrrp --json | jq '.virtual_routers[].state'")]
+    Vrrp(VrrpArgs),
+    /// Show redundancy groups: active node, priorities and tracked objects.
+    #[command(after_help = "\
+Examples:
+  tandem show redundancy-groups
+  tandem show redundancy-groups --json | jq '.groups[].tracked[] | select(.state != \"reached\").address'")]
+    RedundancyGroups(ShowOptions),
+    /// Show interface status, redundancy status, addresses and counters.
+    #[command(after_help = "\
+Examples:
+  tandem show interfaces
+  tandem show interfaces --json | jq '.interfaces[] | select(.oper == \"down\").name'")]
+    Interfaces(ShowOptions),
+    /// Show status and counters per device-interface (port).
+    #[command(after_help = "\
+Examples:
+  tandem show device-interface summary --node all
+  tandem show device-interface --name lan")]
+    DeviceInterface(DeviceInterfaceArgs),
+    /// Show addresses, gateways and status per network-interface.
+    #[command(after_help = "Examples:\n  tandem show network-interface")]
+    NetworkInterface(ShowOptions),
+    /// Show sessions, one row per direction.
+    #[command(after_help = "\
+Examples:
+  tandem show sessions                              the 50 oldest
+  tandem show sessions --rows all --service web
+  tandem show sessions --protocol udp --port 53
+  tandem show sessions top bandwidth
+  tandem show sessions --by-id 00000000-0000-0000-0000-000000000001
+  tandem show sessions --address 192.0.2.10 --json")]
+    Sessions(SessionsArgs),
+    /// Show Raft groups, members, forced-quorum history and candidate configurations.
+    #[command(after_help = "\
+Examples:
+  tandem show cluster
+  tandem show cluster --json | jq -r '.candidates[].name'
+  tandem show cluster --json | jq '.groups[] | {name, leader}'")]
+    Cluster(ShowOptions),
+    /// Show the forwarding table (FIB).
+    #[command(after_help = "\
+Examples:
+  tandem show fib
+  tandem show fib --rows all
+  tandem show fib lookup 198.51.100.7")]
+    Fib(FibArgs),
+    /// Show the local routing table (RIB), including routes that are not selected.
+    #[command(after_help = "Examples:
+  tandem show rib summary
+  tandem show rib static           static routes, with the reason if unused")]
+    Rib(RibArgs),
+    /// Show BGP state.
+    #[command(subcommand, after_help = "Examples:\n  tandem show bgp summary")]
+    Bgp(BgpView),
+    /// Show OSPF state.
+    #[command(subcommand, after_help = "Examples:\n  tandem show ospf neighbors")]
+    Ospf(OspfView),
+    /// Show the state of the routing stack (FRR).
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  tandem show routing convergence --watch 1"
+    )]
+    Routing(RoutingView),
+    /// Show dropped packets by reason.
+    #[command(after_help = "Examples:
+  tandem show drops                reasons with a non-zero count
+  tandem show drops --all          all reasons, with descriptions
+  tandem show drops recent         addresses and rules of the latest drops
+  tandem show drops --watch 1")]
+    Drops(DropsArgs),
+    /// Show the running configuration in loadable form.
+    #[command(
+        after_help = "The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); committing
+that placeholder keeps the existing secret.
+
+Examples:
+  tandem show config > site.conf
+  tandem show config --candidate b-r7 > lost.conf
+  tandem show config history
+  tandem validate site.conf"
+    )]
+    Config(ConfigArgs),
+    /// Show the neighbor table (ARP and IPv6 Neighbor Discovery).
+    #[command(
+        visible_alias = "arp",
+        after_help = "\
+Examples:
+  tandem show neighbors
+  tandem show neighbors --json | jq '.neighbors[].mac'"
+    )]
+    Neighbors(ShowOptions),
+    /// Show DHCP servers, relay agents, clients and leases.
+    #[command(after_help = "\
+Examples:
+  tandem show dhcp --rows all
+  tandem show dhcp --json | jq '.leases[] | {address, host_name}'")]
+    Dhcp(ShowOptions),
+    /// Show IGMP and MLD interfaces and group memberships.
+    #[command(
+        visible_alias = "mld",
+        after_help = "\
+Examples:
+  tandem show igmp --rows all
+  tandem show igmp --json | jq .memberships"
+    )]
+    Igmp(ShowOptions),
+    /// Show the PIM state, neighbors and rendezvous points.
+    #[command(after_help = "\
+Examples:
+  tandem show pim --rows all
+  tandem show pim --json | jq .pim_neighbors")]
+    Pim(ShowOptions),
+    /// Show multicast routes.
+    #[command(after_help = "\
+Examples:
+  tandem show mroute --rows all
+  tandem show mroute --json | jq .routes")]
+    Mroute(ShowOptions),
+    /// Show the status and quality of paths to Secure Vector Routing peers.
+    #[command(after_help = "\
+Examples:
+  tandem show peers
+  tandem show peers --json | jq '.paths[] | select(.status != \"up\")'")]
+    Peers(ShowOptions),
+    /// Show the effective policy in order of evaluation, with hit counts.
+    #[command(after_help = "\
+Examples:
+  tandem show firewall --rows all
+  tandem show firewall --json | jq '.rules[] | select(.hits == 0)'")]
+    Firewall(ShowOptions),
+    /// Show services and their access rules, with hit counts.
+    #[command(
+        after_help = "Examples:\n  tandem show service\n  tandem show service web --node all"
+    )]
+    Service(NamedArgs),
+    /// Show tenants, with hit counts.
+    #[command(after_help = "Examples:\n  tandem show tenant\n  tandem show tenant guest --json")]
+    Tenant(NamedArgs),
+    /// Show the paths of service-routes: uplinks, port forwards and their probes.
+    #[command(after_help = "\
+Examples:
+  tandem show service-path
+  tandem show service-path --json | jq '.paths[] | select(.state == \"down\")'")]
+    ServicePath(ShowOptions),
+    /// Show sessions, packets and utilization per session processor thread.
+    #[command(after_help = "\
+Examples:
+  tandem show processors
+  tandem show processors --watch 5")]
+    Processors(ShowOptions),
+    /// Show current or historical metrics by path.
+    #[command(after_help = "\
+Without a path, all metrics are listed with their labels and units.
+
+Examples:
+  tandem show stats process thread cpu usage --since 1h
+  tandem show stats interface received bytes interface wan --since 1d --function p95
+  tandem show stats vrrp --node all
+  tandem show stats process thread process-name highway thread-name SessionProc-00
+  tandem show stats traffic-eng internal-application internal-application 'Service Area'
+  tandem show stats process thread --json | jq '.stats[] | select(.metric == \"cpu usage\")'")]
+    Stats(StatsArgs),
+    /// Show node status, connectivity, processes and utilization.
+    #[command(after_help = "\
+Examples:
+  tandem show system --node all
+  tandem show system utilization session-processors
+  tandem show system utilization session-processors detail --watch 2")]
+    System(SystemArgs),
+    /// Show the active alarms of both nodes.
+    #[command(after_help = "Examples:
+  tandem show alarms
+  tandem show alarms --id 41       cause, impact and next step of one alarm
+  tandem show alarms shelved")]
+    Alarms(AlarmsArgs),
+    /// Show the merged event and audit log of both nodes.
+    #[command(after_help = "\
+Examples:
+  tandem show events --since 1h
+  tandem show events alarm         the history of alarms
+  tandem show events audit --rows all --json")]
+    Events(EventsArgs),
+    /// Show how metric history is stored.
+    #[command(subcommand, after_help = "Examples:\n  tandem show metrics retention")]
+    Metrics(MetricsView),
+    /// Show CPU, memory, network drivers and packet I/O modes.
+    #[command(after_help = "\
+Examples:
+  tandem show platform
+  tandem show platform --json | jq '.devices[] | {name, driver, fast_path}'")]
+    Platform(ShowOptions),
+    /// Show the software version and uptime.
+    #[command(after_help = "\
+Examples:
+  tandem show version")]
+    Version(ShowOptions),
+}
+
+impl ShowCommand {
+    /// The options common to all `show` commands.
+    pub(crate) const fn options(&self) -> &ShowOptions {
+        match self {
+            Self::Ha(args) => args.options(),
+            Self::Vrrp(args) => &args.options,
+            Self::RedundancyGroups(options)
+            | Self::Interfaces(options)
+            | Self::NetworkInterface(options)
+            | Self::Cluster(options)
+            | Self::Bgp(BgpView::Summary(options))
+            | Self::Ospf(OspfView::Neighbors(options))
+            | Self::Routing(RoutingView::Convergence(options))
+            | Self::Metrics(MetricsView::Retention(options))
+            | Self::Neighbors(options)
+            | Self::Dhcp(options)
+            | Self::Igmp(options)
+            | Self::Pim(options)
+            | Self::Mroute(options)
+            | Self::Peers(options)
+            | Self::Firewall(options)
+            | Self::ServicePath(options)
+            | Self::Platform(options)
+            | Self::Processors(options)
+            | Self::Version(options) => options,
+            Self::Fib(args) => args.options(),
+            Self::Rib(args) => &args.options,
+            Self::Sessions(args) => &args.options,
+            Self::Service(args) | Self::Tenant(args) => &args.options,
+            Self::Drops(args) => &args.options,
+            Self::Config(args) => &args.options,
+            Self::Alarms(args) => &args.options,
+            Self::Events(args) => &args.options,
+            Self::Stats(args) => &args.options,
+            Self::System(args) => args.options(),
+            Self::DeviceInterface(args) => &args.options,
+        }
+    }
+
+    /// Makes the command's call and formats the reply.
+    #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
+    pub(super) async fn run(&self, query: &Query<'_>) -> Result<Page, Failure> {
+        match self {
+            Self::Stats(args) if args.since.is_some() => {
+                let since_ms = requests::ago_ms(args.since, &query.client).await?;
+                query.show(requests::history(args, since_ms)).await
+            }
+            Self::Alarms(args) => {
+                let request = ShowAlarmsRequest {
+                    shelved: args.part.is_some(),
+                    id: args.id.clone(),
+                };
+                let part = if args.id.is_some() {
+                    view::one_alarm
+                } else {
+                    view::alarms
+                };
+                query.show_as(request, part).await
+            }
+            Self::Events(args) => {
+                let part = if args.topic.as_deref() == Some("alarm") {
+                    view::alarm_events
+                } else {
+                    view::events
+                };
+                let since_ms = requests::ago_ms(args.since, &query.client).await?;
+                query.show_as(requests::events(args, since_ms), part).await
+            }
+            Self::Metrics(_) => query.show(ShowRetentionRequest {}).await,
+            Self::Config(args) if args.part.as_deref() == Some("version") => {
+                query
+                    .show_as(requests::config(args), view::config_version)
+                    .await
+            }
+            Self::Config(args) if args.part.is_some() => {
+                query.show(ShowConfigHistoryRequest {}).await
+            }
+            Self::Stats(args) => {
+                let words = args.words.clone();
+                query.show(ShowStatsRequest { words }).await
+            }
+            Self::System(args) => match &args.view {
+                None => query.show_as(ShowVersionRequest {}, view::system).await,
+                Some(SystemView::Version(_)) => query.show(ShowVersionRequest {}).await,
+                Some(SystemView::Connectivity { part, .. }) => {
+                    let part = if part.is_some() {
+                        view::internal_connectivity
+                    } else {
+                        view::connectivity
+                    };
+                    query.show_as(ShowHaRequest {}, part).await
+                }
+                Some(SystemView::Processes(_)) => {
+                    query.show_as(ShowRoutingRequest {}, view::processes).await
+                }
+                Some(SystemView::Utilization(asked)) => {
+                    let part = if matches!(
+                        asked,
+                        UtilizationView::SessionProcessors { detail: None, .. }
+                    ) {
+                        view::utilization
+                    } else {
+                        view::utilization_detail
+                    };
+                    query.show_as(ShowProcessorsRequest {}, part).await
+                }
+            },
+            Self::DeviceInterface(args) => {
+                let (name, part) = (
+                    args.name.as_ref(),
+                    if args.part.is_some() {
+                        view::device_summary
+                    } else {
+                        view::devices
+                    },
+                );
+                let reply = query.client.call(ShowInterfacesRequest {}).await?;
+                query.format(&PartialView(view::filter_by_device(reply, name)?, part))
+            }
+            Self::NetworkInterface(_) => {
+                query
+                    .show_as(ShowInterfacesRequest {}, view::network_interfaces)
+                    .await
+            }
+            Self::Sessions(
+                args @ SessionsArgs {
+                    by_id: Some(id), ..
+                },
+            ) => {
+                let reply = query.client.call(requests::sessions(args)).await?;
+                query.format(&PartialView(
+                    view::require_session(reply, id)?,
+                    view::one_session,
+                ))
+            }
+            Self::Ha(args) => match &args.view {
+                None => query.show(ShowHaRequest {}).await,
+                Some(HaView::Drift(_)) => query.show(ShowHaDriftRequest {}).await,
+                Some(HaView::Explain(args)) => {
+                    let reply = query.client.call(ShowHaExplainRequest {}).await?;
+                    query.format(&view::filter_consequences(reply, args)?)
+                }
+                Some(HaView::History(_)) => query.show(ShowHaHistoryRequest {}).await,
+                Some(HaView::Links(_)) => query.show(ShowHaLinksRequest {}).await,
+            },
+            Self::Vrrp(_) => query.show(ShowVrrpRequest {}).await,
+            Self::RedundancyGroups(_) => query.show(ShowRedundancyGroupsRequest {}).await,
+            Self::Interfaces(_) => query.show(ShowInterfacesRequest {}).await,
+            Self::Peers(_) => query.show(ShowPeersRequest {}).await,
+            Self::ServicePath(_) => query.show(ShowServicePathsRequest {}).await,
+            Self::Firewall(_) => query.show(ShowFirewallRequest::default()).await,
+            Self::Service(args) => {
+                let name = args.name.clone();
+                query.show(ShowServicesRequest { limit: 0, name }).await
+            }
+            Self::Tenant(args) => {
+                let name = args.name.clone();
+                query.show(ShowTenantsRequest { limit: 0, name }).await
+            }
+            Self::Sessions(args) if args.part.as_deref() == Some("records") => {
+                query.show(ShowSessionRecordsRequest {}).await
+            }
+            Self::Sessions(args) if args.part.is_some() => {
+                let request = requests::sessions(args);
+                let part = if request.by_peer {
+                    view::recovery
+                } else {
+                    view::top_sessions
+                };
+                query.show_as(request, part).await
+            }
+            Self::Sessions(args) => query.show(requests::sessions(args)).await,
+            Self::Cluster(_) => query.show(ShowClusterRequest {}).await,
+            Self::Fib(args) => query.show(requests::fib(args)).await,
+            Self::Rib(args) if args.part == Some(RibPart::Summary) => {
+                query.show_as(requests::rib(args), view::rib_summary).await
+            }
+            Self::Rib(args) => query.show(requests::rib(args)).await,
+            Self::Routing(_) => query.show(ShowRoutingRequest {}).await,
+            Self::Bgp(_) => {
+                query
+                    .show_as(ShowRoutingRequest {}, view::bgp_summary)
+                    .await
+            }
+            Self::Ospf(_) => {
+                query
+                    .show_as(ShowRoutingRequest {}, view::ospf_neighbors)
+                    .await
+            }
+            Self::Drops(args) if args.part.is_some() => {
+                let request = ShowRecentDropsRequest {
+                    limit: 0,
+                    address: args.address.clone(),
+                    reason: args.reason.clone(),
+                };
+                query.show(request).await
+            }
+            Self::Drops(_) => query.show(ShowDropsRequest {}).await,
+            Self::Config(args) => query.show(requests::config(args)).await,
+            Self::Dhcp(_) => query.show(ShowDhcpRequest {}).await,
+            Self::Igmp(_) => query.show_as(ShowMulticastRequest {}, view::igmp).await,
+            Self::Pim(_) => query.show_as(ShowMulticastRequest {}, view::pim).await,
+            Self::Mroute(_) => query.show_as(ShowMulticastRequest {}, view::mroute).await,
+            Self::Neighbors(_) => query.show(ShowNeighborsRequest {}).await,
+            Self::Processors(_) => query.show(ShowProcessorsRequest {}).await,
+            Self::Platform(_) => query.show(ShowPlatformRequest {}).await,
+            Self::Version(_) => query.show(ShowVersionRequest {}).await,
+        }
+    }
+}

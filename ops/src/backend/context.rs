@@ -1,0 +1,43 @@
+//! The caller and the audit record of a call in progress.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use proto::call::Requirement;
+use serde_json::Value;
+use types::access::Caller;
+
+use super::authorize;
+use super::ports::{ApiError, Node};
+use super::slot::NodeSlot;
+
+/// What a handler knows about a call besides its request.
+#[derive(Clone)]
+pub struct CallContext {
+    /// The authenticated caller.
+    pub caller: Caller,
+    pub(crate) node: Arc<dyn Node>,
+    pub(crate) slot: NodeSlot,
+    /// The call's parameters for the audit log; `None` while the call is not audited.
+    pub(crate) audit_details: Arc<Mutex<Option<String>>>,
+}
+
+impl CallContext {
+    /// Checks a requirement in addition to the one that the call declares.
+    pub fn require(&self, requirement: Requirement) -> Result<(), ApiError> {
+        authorize::check(requirement, &self.caller)
+    }
+
+    /// Has the call written to the audit log when it ends, with these `details` instead of any earlier ones.
+    pub fn audit(&self, details: String) {
+        *self.audit_details.lock() = Some(details);
+    }
+
+    /// Audits the call with those fields of `request` that are set.
+    pub(super) fn audit_fields(&self, request: &Value) {
+        let fields = request.as_object().into_iter().flatten();
+        let set = fields.filter(|(_, value)| !value.is_null() && **value != false && **value != "");
+        let set: Vec<_> = set.map(|(name, value)| format!("{name}={value}")).collect();
+        self.audit(set.join(" "));
+    }
+}

@@ -1,0 +1,47 @@
+//! The parameters of a commit.
+
+use std::time::Duration;
+
+use proto::ops::CommitConfigRequest;
+use types::Revision;
+use types::access::Caller;
+
+/// A request to commit a configuration.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Commit {
+    /// The complete configuration in the text syntax, not validated yet.
+    pub text: String,
+    /// The revision on which the change is based. Defaults to the latest revision known to the node.
+    pub base: Option<Revision>,
+    /// Alternative to `text`: restore the configuration from this many commits before the base.
+    pub rollback: Option<u32>,
+    /// Alternative to `text`: edit lines to apply to the base revision.
+    pub edits: Vec<String>,
+    /// The commit comment; may be empty.
+    pub comment: String,
+    /// If set, the commit is rolled back unless it is confirmed within this time.
+    pub confirm_within: Option<Duration>,
+    /// Whether to skip validation on the peer.
+    pub validate_local: bool,
+    /// Whether to only validate the configuration and report its impact.
+    pub dry_run: bool,
+    /// If set, the only parts of the configuration that the author may change.
+    pub resources: Option<Vec<String>>,
+}
+
+impl Commit {
+    /// The commit that `author` asks for with `request`.
+    pub fn new(request: CommitConfigRequest, author: &Caller) -> Self {
+        Self {
+            text: request.text,
+            base: request.base.map(Revision),
+            rollback: request.rollback,
+            edits: request.edits,
+            comment: request.comment,
+            confirm_within: request.confirm_within_ms.map(Duration::from_millis),
+            validate_local: request.validate_local,
+            dry_run: request.dry_run,
+            resources: author.resources.clone(),
+        }
+    }
+}

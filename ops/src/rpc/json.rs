@@ -1,0 +1,130 @@
+//! Converts protobuf messages to and from JSON by reflection. The output equals that of `--json`.
+
+use prost_reflect::{
+    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value as Field,
+};
+use serde_json::{Map, Value};
+
+pub(super) fn write(message: &DynamicMessage) -> Value {
+    let field = |field: FieldDescriptor| {
+        let is_absent = field.supports_presence() && !message.has_field(&field);
+        (
+            field.name().to_owned(),
+            if is_absent {
+                Value::Null
+            } else {
+                plain(&message.get_field(&field))
+            },
+        )
+    };
+    message.descriptor().fields().map(field).collect()
+}
+
+fn plain(field: &Field) -> Value {
+    match field {
+        Field::Bool(it) => (*it).into(),
+        Field::I32(it) | Field::EnumNumber(it) => (*it).into(),
+        Field::I64(it) => (*it).into(),
+        Field::U32(it) => (*it).into(),
+        Field::U64(it) => (*it).into(),
+        Field::F32(it) => (*it).into(),
+        Field::F64(it) => (*it).into(),
+        Field::String(it) => it.as_str().into(),
+        Field::Message(it) => write(it),
+        Field::List(all) => all.iter().map(plain).collect(),
+        // The operator API schema has no bytes or map fields.
+        Field::Bytes(_) | Field::Map(_) => Value::Null,
+    }
+}
+
+/// Converts JSON `fields` to a request message. An unknown field is an error, so that a misspelt `dry_run` does not
+/// cause a real run.
+pub(super) fn read(
+    descriptor: MessageDescriptor,
+    fields: &Map<String, Value>,
+) -> Result<DynamicMessage, String> {
+    let mut message = DynamicMessage::new(descriptor);
+    for (name, value) in fields {
+        let field = field(&message.descriptor(), name)?;
+        let read = match value {
+            Value::Null if field.supports_presence() => continue,
+            Value::Array(all) if field.is_list() => all
+                .iter()
+                .map(|it| scalar(&field, it))
+                .collect::<Option<_>>()
+                .map(Field::List),
+            Value::Null
+            | Value::Bool(_)
+            | Value::Number(_)
+            | Value::String(_)
+            | Value::Array(_)
+            | Value::Object(_) => scalar(&field, value).filter(|_| !field.is_list()),
+        };
+        let wrong = || {
+            format!(
+                "{name} must be {}of type {}",
+                if field.is_list() { "a list " } else { "" },
+                format!("{:?}", field.kind()).to_lowercase()
+            )
+        };
+        message
+            .try_set_field(&field, read.ok_or_else(wrong)?)
+            .map_err(|_| wrong())?;
+    }
+    Ok(message)
+}
+
+/// Adds one URL query parameter to `fields`, converted to the JSON type of its field.
+pub(crate) fn parameter(
+    descriptor: &MessageDescriptor,
+    (name, text): (&str, &str),
+    fields: &mut Map<String, Value>,
+) -> Result<(), String> {
+    let field = field(descriptor, name)?;
+    let typed = serde_json::from_str(text)
+        .ok()
+        .filter(|it: &Value| field.kind() != Kind::String && !it.is_null());
+    let value = typed.unwrap_or_else(|| text.into());
+    match fields.get_mut(name) {
+        Some(Value::Array(all)) if field.is_list() => all.push(value),
+        Some(_) => return Err(format!("{name} is given twice")),
+        None => drop(fields.insert(
+            name.to_owned(),
+            if field.is_list() {
+                vec![value].into()
+            } else {
+                value
+            },
+        )),
+    }
+    Ok(())
+}
+
+fn field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
+    descriptor.get_field_by_name(name).ok_or_else(|| {
+        let known: Vec<_> = descriptor
+            .fields()
+            .map(|field| field.name().to_owned())
+            .collect();
+        format!(
+            "unknown field '{name}'; valid fields: {}",
+            if known.is_empty() {
+                "nothing".to_owned()
+            } else {
+                known.join(", ")
+            }
+        )
+    })
+}
+
+/// Converts a JSON scalar to a field value. Requests have only booleans, strings and unsigned integers.
+fn scalar(field: &FieldDescriptor, value: &Value) -> Option<Field> {
+    let kind = field.kind();
+    match value {
+        Value::Bool(it) => Some(Field::Bool(*it)),
+        Value::String(it) => Some(Field::String(it.clone())),
+        Value::Number(it) if kind == Kind::Uint32 => it.as_u64()?.try_into().ok().map(Field::U32),
+        Value::Number(it) => it.as_u64().map(Field::U64),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}

@@ -1,0 +1,104 @@
+//! Calls gRPC methods by name, with JSON requests and replies.
+
+use std::sync::LazyLock;
+
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
+use serde_json::{Map, Value};
+use tonic::Status;
+use types::access::Caller;
+
+use super::relay::{grpc_request, reply_body};
+use super::{dispatch, error, json};
+use crate::backend::slot::NodeSlot;
+
+/// The descriptors of all gRPC methods of the operator API.
+static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
+    let schema = DescriptorPool::decode(proto::DESCRIPTORS).unwrap_or_default();
+    let services = schema
+        .services()
+        .filter(|service| service.package_name() == "tandem.ops");
+    services
+        .flat_map(|service| service.methods().collect::<Vec<_>>())
+        .collect()
+});
+
+/// The descriptor of the gRPC method `name`.
+pub(crate) fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor, Status> {
+    let found = METHODS.iter().find(|call| call.name() == name);
+    found.ok_or_else(|| Status::internal(format!("the schema has no call {name}")))
+}
+
+/// Calls the gRPC method `name` with the JSON `fields` as `caller`, locally or at `node`.
+pub(crate) async fn call(
+    slot: &NodeSlot,
+    (caller, node): (Caller, Option<String>),
+    name: &str,
+    fields: &Map<String, Value>,
+) -> Result<Value, Status> {
+    /// Length of the gRPC message prefix: a compression flag and the message length.
+    const GRPC_PREFIX_BYTES: usize = 5;
+    let call = method_descriptor(name)?;
+    let message = json::read(call.input(), fields)
+        .map_err(|why| error::invalid(&why))?
+        .encode_to_vec();
+    let length = u32::try_from(message.len()).map_err(|error| error::invalid(&error))?;
+    let body = [&[0][..], &length.to_be_bytes(), &message].concat();
+    let path = format!("/{}/{name}", call.parent_service().full_name());
+    let request = grpc_request(&path, body)?;
+    let reply =
+        reply_body(dispatch::authorize_and_route(slot, caller, node, request).await?).await?;
+    let reply = DynamicMessage::decode(
+        call.output(),
+        reply.get(GRPC_PREFIX_BYTES..).unwrap_or_default(),
+    );
+    reply
+        .map(|reply| json::write(&reply))
+        .map_err(|error| Status::internal(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use prost_reflect::Kind;
+
+    use super::*;
+
+    #[test]
+    fn request_fields_have_supported_types_and_no_reserved_parameter_names() {
+        for field in METHODS
+            .iter()
+            .flat_map(|call| call.input().fields().collect::<Vec<_>>())
+        {
+            let is_plain =
+                [Kind::Bool, Kind::String, Kind::Uint32, Kind::Uint64].contains(&field.kind());
+            assert!(
+                is_plain && !["node", "offset"].contains(&field.name()),
+                "{}",
+                field.full_name()
+            );
+        }
+    }
+
+    #[test]
+    fn rest_reply_equals_the_cli_json_output() {
+        let reply = proto::ops::HaReply {
+            reasons: vec!["late".into()],
+            peer: Some(proto::ops::HaPeer::default()),
+            links: vec![proto::ops::HaLink {
+                loss_percent: Some(0.5),
+                rtt_us: Some(0),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let reflected = DynamicMessage::decode(
+            method_descriptor("ShowHa").unwrap().output(),
+            &*reply.encode_to_vec(),
+        )
+        .unwrap();
+        assert_eq!(
+            json::write(&reflected),
+            serde_json::to_value(reply).unwrap()
+        );
+    }
+}

@@ -1,0 +1,239 @@
+//! Checks that the dispatcher applies each part of a call's declaration.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use proto::call::Requirement;
+use proto::ops::{
+    AlarmsReply, DrillReply, DrillRequest, HaReply, PingReply, PingRequest, Report,
+    ShowAlarmsRequest, ShowHaRequest, Stat, SupportBundleReply, SupportBundleRequest,
+};
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+use types::access::{Caller, Capability, Credentials};
+use types::stat::Family;
+
+use super::reflect;
+use crate::backend::context::CallContext;
+use crate::backend::handler::{Handler, Handlers};
+use crate::backend::ports::{ApiError, Header, Node, Relayed, RelayedReply, ReplyFuture};
+use crate::backend::slot::NodeSlot;
+
+#[derive(Clone, Default)]
+struct Fake {
+    peer: Option<NodeSlot>,
+    audit_log: Arc<Mutex<Vec<String>>>,
+}
+
+impl Node for Fake {
+    fn handlers(node: &Arc<Self>) -> Handlers {
+        let mut handlers = Handlers::default();
+        handlers.add::<DrillRequest>(Arc::clone(node));
+        handlers.add::<PingRequest>(Arc::clone(node));
+        handlers.add::<ShowAlarmsRequest>(Arc::clone(node));
+        handlers.add::<ShowHaRequest>(Arc::clone(node));
+        handlers.add::<SupportBundleRequest>(Arc::clone(node));
+        handlers
+    }
+
+    fn header(&self) -> Header {
+        Header {
+            node: if self.peer.is_some() { "a" } else { "b" }.to_owned(),
+            router: "lab".to_owned(),
+            unix_ms: 1,
+        }
+    }
+
+    fn authenticate(&self, _: u32, _: Credentials) -> ReplyFuture<'_, Caller> {
+        Box::pin(async { Ok(admin()) })
+    }
+
+    fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
+        let outcome = failure.unwrap_or("ok");
+        self.audit_log
+            .lock()
+            .push(format!("{by}: {what}: {outcome}"));
+    }
+
+    fn audit_rate_limited(&self, by: &str, what: &str, _: Option<&str>) {
+        self.audit(by, what, Some("rate limited"));
+    }
+
+    fn relay(&self, _: String, call: Relayed) -> ReplyFuture<'_, RelayedReply> {
+        Box::pin(async { Ok(call.execute(self.peer.as_ref().unwrap()).await) })
+    }
+
+    fn stats(&self, _: Family) -> Vec<Stat> {
+        Vec::new()
+    }
+
+    fn reports(&self) -> Vec<Report> {
+        Vec::new()
+    }
+}
+
+impl Handler<DrillRequest> for Fake {
+    async fn handle(&self, _: DrillRequest, _: &CallContext) -> Result<DrillReply, ApiError> {
+        std::future::pending().await
+    }
+}
+
+impl Handler<ShowHaRequest> for Fake {
+    async fn handle(&self, _: ShowHaRequest, _: &CallContext) -> Result<HaReply, ApiError> {
+        std::future::pending().await
+    }
+}
+
+impl Handler<PingRequest> for Fake {
+    async fn handle(&self, _: PingRequest, call: &CallContext) -> Result<PingReply, ApiError> {
+        call.require(Requirement::ConfigRead)?;
+        Ok(PingReply::default())
+    }
+}
+
+impl Handler<ShowAlarmsRequest> for Fake {
+    async fn handle(
+        &self,
+        it: ShowAlarmsRequest,
+        _: &CallContext,
+    ) -> Result<AlarmsReply, ApiError> {
+        Ok(AlarmsReply {
+            shelved: it.shelved.into(),
+            ..AlarmsReply::default()
+        })
+    }
+}
+
+impl Handler<SupportBundleRequest> for Fake {
+    async fn handle(
+        &self,
+        _: SupportBundleRequest,
+        call: &CallContext,
+    ) -> Result<SupportBundleReply, ApiError> {
+        let files = call.bundle_files().await.into_iter();
+        let files: Value = files
+            .map(|(name, text)| (name, text.unwrap_or_else(|it| it)))
+            .collect();
+        Ok(SupportBundleReply {
+            data: files.to_string(),
+            ..SupportBundleReply::default()
+        })
+    }
+}
+
+fn admin() -> Caller {
+    Caller::administrator("ann".to_owned())
+}
+
+async fn call(
+    node: &Fake,
+    route: (Caller, Option<String>),
+    method: &str,
+    fields: Value,
+) -> Result<Value, Status> {
+    let slot = NodeSlot::from(node.clone());
+    reflect::call(&slot, route, method, fields.as_object().unwrap()).await
+}
+
+#[tokio::test]
+async fn only_audited_calls_are_logged_with_the_fields_that_are_set() {
+    let (node, ping) = (
+        Fake::default(),
+        json!({ "destination": "192.0.2.1", "count": 2 }),
+    );
+    call(&node, (admin(), None), "ShowAlarms", json!({}))
+        .await
+        .unwrap();
+    call(&node, (admin(), None), "Ping", ping).await.unwrap();
+    assert_eq!(
+        *node.audit_log.lock(),
+        [r#"ann: Ping count=2 destination="192.0.2.1": ok"#]
+    );
+}
+
+#[tokio::test]
+async fn denial_by_the_declaration_or_by_the_handler_is_audited_with_a_rate_limit() {
+    for capabilities in [vec![], vec![Capability::Provisioning]] {
+        let (node, mut caller) = (Fake::default(), admin());
+        caller.capabilities = capabilities;
+        let denied = call(&node, (caller, None), "Ping", json!({})).await;
+        assert_eq!(denied.unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(*node.audit_log.lock(), ["ann: Ping: rate limited"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeout_of_a_change_reports_an_unknown_outcome() {
+    for (method, code, message) in [
+        (
+            "ShowHa",
+            Code::DeadlineExceeded,
+            "the node did not answer within 5s",
+        ),
+        (
+            "Drill",
+            Code::Unknown,
+            "the node did not report the outcome within 29s",
+        ),
+    ] {
+        let late = call(&Fake::default(), (admin(), None), method, json!({}))
+            .await
+            .unwrap_err();
+        assert_eq!((late.code(), late.message()), (code, message));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_call_is_audited() {
+    let node = Fake::default();
+    let pending = call(&node, (admin(), None), "Drill", json!({}));
+    tokio::time::timeout(std::time::Duration::from_secs(1), pending)
+        .await
+        .unwrap_err();
+    assert_eq!(
+        *node.audit_log.lock(),
+        ["ann: Drill: the caller disconnected before the request completed"]
+    );
+}
+
+#[tokio::test]
+async fn relayed_call_is_answered_and_audited_by_the_peer() {
+    let peer = Fake::default();
+    let node = Fake {
+        peer: Some(peer.clone().into()),
+        ..Fake::default()
+    };
+    let at_peer = || (admin(), Some("b".to_owned()));
+    let reply = call(&node, at_peer(), "Ping", json!({})).await.unwrap();
+    assert_eq!(reply["node"], "b");
+    let by = Caller {
+        via: Some("a".to_owned()),
+        ..admin()
+    };
+    assert_eq!(*peer.audit_log.lock(), [format!("{by}: Ping: ok")]);
+    assert!(node.audit_log.lock().is_empty());
+    let missing = call(&node, at_peer(), "ShowDhcp", json!({})).await;
+    assert_eq!(missing.unwrap_err().code(), Code::Unimplemented);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bundle_has_a_reply_or_an_error_for_each_declared_file() {
+    let node = Fake::default();
+    let reply = call(&node, (admin(), None), "CreateSupportBundle", json!({}))
+        .await
+        .unwrap();
+    let files: Value = serde_json::from_str(reply["data"].as_str().unwrap()).unwrap();
+    assert!(files.as_object().unwrap().len() >= 27, "{files}");
+    for (name, text) in files.as_object().unwrap() {
+        let text = text.as_str().unwrap();
+        let is_expected = match name.as_str() {
+            "alarms.json" => text.contains(r#""shelved": 0"#),
+            "alarms-shelved.json" => text.contains(r#""shelved": 1"#),
+            "ha.json" => text.contains("did not answer"),
+            // The request was valid, and the status of an unimplemented call has no message.
+            _ => text.is_empty(),
+        };
+        assert!(is_expected, "{name}: {text}");
+    }
+    assert_eq!(*node.audit_log.lock(), ["ann: CreateSupportBundle: ok"]);
+}

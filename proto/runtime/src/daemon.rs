@@ -1,0 +1,199 @@
+//! Runs external daemons, such as FRR and dnsmasq, in private namespaces.
+//!
+//! An actor owns a [`Namespace`] and one [`Supervisor`] per daemon. It waits for [`Supervisor::exited`] beside its other
+//! inputs, and calls [`Supervisor::start`] at [`Supervisor::start_at`]. Health checks and the start order are the actor's.
+
+mod log;
+mod namespace;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
+use types::Instant;
+
+pub use self::namespace::{Namespace, NamespaceError, during, mount_tmpfs};
+use crate::{Clock, watch};
+
+/// The initial restart delay. It doubles each time a daemon fails soon after its start.
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
+/// How long the last output of a daemon may follow its exit. A child of the daemon can keep the pipe open.
+const OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// The settings that differ between kinds of daemon.
+#[derive(Clone, Copy, Debug)]
+pub struct Policy {
+    /// The longest restart delay. A process that has run for longer resets the delay.
+    pub max_restart_delay: Duration,
+    /// Returns the part of an output line to log, which may be empty. `None` discards all further output.
+    pub log_filter: fn(&str) -> Option<&str>,
+    /// Logs a failure, given its description and the restart delay.
+    pub log_failure: fn(&str, Duration),
+}
+
+/// The state of a daemon.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct DaemonState {
+    /// The process ID and start time; `None` while the daemon is not running.
+    pub running: Option<(u32, Instant)>,
+    /// When the daemon started, or last answered a health check.
+    pub answered_at: Instant,
+    /// How often the daemon has exited unexpectedly, or failed to start.
+    pub failures: u32,
+    /// The time and description of the last failure.
+    pub last_failure: Option<(Instant, String)>,
+}
+
+/// Starts one daemon, logs its output and schedules its restarts. The process is killed on drop.
+pub struct Supervisor {
+    name: String,
+    policy: Policy,
+    clock: Clock,
+    state: DaemonState,
+    process: Option<Process>,
+    restart_at: Instant,
+    restart_delay: Duration,
+}
+
+struct Process {
+    child: Child,
+    last_output: watch::Receiver<String>,
+    log: JoinSet<()>,
+}
+
+impl Supervisor {
+    /// Creates the supervisor of a daemon that is not running yet.
+    pub fn new(name: String, policy: Policy, clock: Clock) -> Self {
+        Self {
+            name,
+            policy,
+            clock,
+            state: DaemonState::default(),
+            process: None,
+            restart_at: Instant::START,
+            restart_delay: Duration::ZERO,
+        }
+    }
+
+    /// The state of the daemon.
+    pub const fn state(&self) -> &DaemonState {
+        &self.state
+    }
+
+    /// The earliest time for the next start; `None` while the daemon runs.
+    pub fn start_at(&self) -> Option<Instant> {
+        self.process.is_none().then_some(self.restart_at)
+    }
+
+    /// Whether the daemon is stopped and its restart delay has passed.
+    pub fn is_due(&self) -> bool {
+        self.start_at().is_some_and(|at| self.clock.now() >= at)
+    }
+
+    /// Calls `prepare` in `namespace`, where it may write the daemon's files, and starts the command that it returns.
+    /// An error is recorded as a failure.
+    pub async fn start(
+        &mut self,
+        namespace: &Namespace,
+        prepare: impl FnOnce() -> io::Result<Command> + Send + 'static,
+    ) {
+        let spawned = namespace.run(|| spawn(prepare()?)).await;
+        self.adopt(spawned);
+    }
+
+    fn adopt(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
+        let (child, output) = match spawned {
+            Ok(spawned) => spawned,
+            Err(error) => return self.fail(format!("cannot be started: {error}")),
+        };
+        let (last, last_output) = watch::channel(String::new());
+        let (name, filter) = (self.name.clone(), self.policy.log_filter);
+        let mut log = JoinSet::new();
+        log.spawn(log::forward(name, output, filter, last, self.clock));
+        let now = self.clock.now();
+        self.state.running = child.id().map(|id| (id, now));
+        self.state.answered_at = now;
+        self.process = Some(Process {
+            child,
+            last_output,
+            log,
+        });
+    }
+
+    /// Waits until the process has exited; call [`Supervisor::reap`] next. Never returns without a process. Cancel safe.
+    pub async fn exited(&mut self) {
+        if let Some(process) = &mut self.process
+            && process.child.wait().await.is_ok()
+        {
+            let _may_time_out = tokio::time::timeout(OUTPUT_TIMEOUT, process.log.join_next()).await;
+        } else {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Checks whether the process has exited, and records that as a failure.
+    pub fn reap(&mut self) -> bool {
+        let Some(process) = &mut self.process else {
+            return false;
+        };
+        let Ok(Some(status)) = process.child.try_wait() else {
+            return false;
+        };
+        let why = match status.code() {
+            Some(_) => format!("exited with {status}: {}", process.last_output.get()),
+            None => format!("was terminated by {status}"),
+        };
+        self.fail(why);
+        true
+    }
+
+    /// Records that the daemon has answered a health check.
+    pub fn answered(&mut self) {
+        self.state.answered_at = self.clock.now();
+    }
+
+    /// Kills the process without recording a failure. It may start again after the shortest delay.
+    pub fn stop(&mut self) {
+        if self.process.take().is_some() {
+            self.state.running = None;
+            self.restart_at = self.clock.now() + MIN_RESTART_DELAY;
+        }
+    }
+
+    /// Kills the process, records a failure and schedules a restart. `why` follows the daemon's name in messages.
+    pub fn fail(&mut self, why: String) {
+        let (now, max_delay) = (self.clock.now(), self.policy.max_restart_delay);
+        let uptime = self.state.running.take().map(|(_, since)| now - since);
+        self.restart_delay = if uptime.is_some_and(|it| it > max_delay) {
+            MIN_RESTART_DELAY
+        } else {
+            (self.restart_delay * 2)
+                .min(max_delay)
+                .max(MIN_RESTART_DELAY)
+        };
+        // A start that keeps failing for the same reason is logged once.
+        let last = self.state.last_failure.as_ref();
+        if uptime.is_some() || last.is_none_or(|(_, last)| *last != why) {
+            (self.policy.log_failure)(&format!("{} {why}", self.name), self.restart_delay);
+        }
+        (self.process, self.restart_at) = (None, now + self.restart_delay);
+        self.state.failures += 1;
+        self.state.last_failure = Some((now, why));
+    }
+}
+
+/// Returns the process, and one pipe for its standard output and standard error.
+fn spawn(mut command: Command) -> io::Result<(Child, pipe::Receiver)> {
+    let (output, input) = io::pipe()?;
+    command
+        .stdin(Stdio::null())
+        .stderr(input.try_clone()?)
+        .stdout(input);
+    let child = command.kill_on_drop(true).spawn()?;
+    Ok((child, pipe::Receiver::from_owned_fd(output.into())?))
+}

@@ -1,0 +1,122 @@
+//! Private network, mount and PID namespaces, and the thread that runs in them.
+//!
+//! The init process only reads a pipe from the node. It exits when the node does, and the kernel then kills the daemons.
+
+use std::io;
+use std::path::Path;
+use std::process::Stdio;
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use tokio::process::{Child, Command};
+use tokio::sync::oneshot;
+
+use crate::mailbox::{MailboxSender, mailbox};
+
+/// The capacity of the thread's job queue. Senders wait when it is full.
+const JOB_QUEUE_CAPACITY: usize = 4;
+
+/// The namespace forwards nothing. Its devices use only their configured addresses, without autoconfiguration or
+/// duplicate address detection.
+const SYSCTLS: [(&str, &str); 8] = [
+    ("ipv4/ip_forward", "0"),
+    ("ipv6/conf/all/forwarding", "0"),
+    ("ipv4/conf/all/rp_filter", "0"),
+    ("ipv4/conf/default/rp_filter", "0"),
+    ("ipv6/conf/default/disable_ipv6", "0"),
+    ("ipv6/conf/default/addr_gen_mode", "1"),
+    ("ipv6/conf/default/accept_dad", "0"),
+    ("ipv6/conf/default/accept_ra", "0"),
+];
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Network, mount and PID namespaces. Dropping them kills their processes.
+pub struct Namespace {
+    jobs: MailboxSender<Job>,
+    init: Option<Child>,
+}
+
+/// A failure to set up a daemon's namespaces, with the step that failed.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {step}")]
+pub struct NamespaceError {
+    step: &'static str,
+    #[source]
+    cause: io::Error,
+}
+
+impl From<NamespaceError> for io::Error {
+    fn from(error: NamespaceError) -> Self {
+        Self::new(error.cause.kind(), format!("{error}: {}", error.cause))
+    }
+}
+
+/// Returns a function that wraps an error with the name of the failed step.
+pub fn during<E: Into<io::Error>>(step: &'static str) -> impl Fn(E) -> NamespaceError {
+    move |cause| NamespaceError {
+        step,
+        cause: cause.into(),
+    }
+}
+
+impl Namespace {
+    /// Creates the namespaces on a new `thread`, by whose name `nsenter` finds them. Requires `CAP_SYS_ADMIN`.
+    pub async fn new(thread: &str) -> Result<Self, NamespaceError> {
+        let (jobs, mut queue) = mailbox::<Job>(JOB_QUEUE_CAPACITY);
+        let runtime = tokio::runtime::Handle::current();
+        let run_jobs = move || {
+            let _runtime = runtime.enter();
+            while let Some(job) = queue.next_blocking() {
+                job();
+            }
+        };
+        let thread = std::thread::Builder::new().name(thread.to_owned());
+        thread.spawn(run_jobs).map_err(during("start a thread"))?;
+        let mut namespace = Self { jobs, init: None };
+        let entered = namespace.run(|| Ok(enter())).await;
+        namespace.init = Some(entered.map_err(during("reach the namespace thread"))??);
+        Ok(namespace)
+    }
+
+    /// Runs `work` inside the namespaces. Sockets and processes that it creates stay in them, whichever thread uses
+    /// them. The thread has its own working directory and umask.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (done, outcome) = oneshot::channel();
+        let job = Box::new(move || drop(done.send(work())));
+        let sent = self.jobs.send(job).await;
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        outcome.await.map_err(io::Error::other)?
+    }
+}
+
+/// Hides `directory` behind an empty tmpfs with the mount `options`. Call it only from [`Namespace::run`].
+pub fn mount_tmpfs(directory: &str, options: &str) -> io::Result<()> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    let tmpfs = Some("tmpfs");
+    Ok(mount(tmpfs, directory, tmpfs, flags, Some(options))?)
+}
+
+/// Moves the calling thread into new namespaces, and returns their init process.
+fn enter() -> Result<Child, NamespaceError> {
+    let all = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
+    unshare(all).map_err(during("create namespaces (requires root)"))?;
+    let none = None::<&str>;
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)
+        .map_err(during("make the namespace's mounts private"))?;
+    for (setting, value) in SYSCTLS {
+        let path = Path::new("/proc/sys/net").join(setting);
+        if path.exists() {
+            std::fs::write(path, value).map_err(during("set sysctls in the namespace"))?;
+        }
+    }
+    Command::new("cat")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(during("start 'cat' in the namespace"))
+}

@@ -1,0 +1,227 @@
+//! Reads and atomically replaces files with restricted permissions.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+/// Maximum size of a file to read. No key, certificate or member list is larger.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// The read permission of a new file.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Readers {
+    /// Only the owner can read the file (mode 0600).
+    Owner,
+    /// All users can read the file (mode 0644).
+    Everybody,
+}
+
+/// A failed file operation, with its path and cause.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {what} {}", path.display())]
+pub struct FileError {
+    /// The operation that failed, such as "read" or "write".
+    pub what: &'static str,
+    /// The path of the file or directory.
+    pub path: PathBuf,
+    /// The underlying I/O error.
+    #[source]
+    pub source: io::Error,
+}
+
+impl From<FileError> for io::Error {
+    fn from(error: FileError) -> Self {
+        error.source
+    }
+}
+
+/// Creates a directory and its missing parents, accessible only to the owner.
+pub fn create_private_directory(directory: &Path) -> Result<(), FileError> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(file_error("create the directory", directory))
+}
+
+/// Atomically replaces `path` with `content`. A reader sees the whole old or the whole new file, also after a power
+/// loss. The new file has its final permissions from its creation.
+pub fn replace(
+    path: &Path,
+    content: &(impl AsRef<[u8]> + ?Sized),
+    readers: Readers,
+) -> Result<(), FileError> {
+    let temporary = temp_path(path);
+    write_new(&temporary, readers, |file| file.write_all(content.as_ref()))
+        .and_then(|()| rename(&temporary, path))
+        // The disk may be full.
+        .inspect_err(|_| drop(remove_if_exists(&temporary)))
+}
+
+/// The first step of [`replace`]: removes any file at `path`, and creates, writes and syncs a new one. A partial file
+/// stays after an error.
+pub fn write_new(
+    path: &Path,
+    readers: Readers,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> Result<(), FileError> {
+    remove_if_exists(path)?;
+    let mode = match readers {
+        Readers::Owner => 0o600,
+        Readers::Everybody => 0o644,
+    };
+    let mut options = File::options();
+    let created = options.write(true).create_new(true).mode(mode).open(path);
+    created
+        .and_then(|mut file| write(&mut file).and_then(|()| file.sync_all()))
+        .map_err(file_error("write", path))
+}
+
+/// The second step of [`replace`]: renames `temporary` to `path`, and syncs the directory of `path`.
+pub fn rename(temporary: &Path, path: &Path) -> Result<(), FileError> {
+    std::fs::rename(temporary, path).map_err(file_error("replace", path))?;
+    let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let directory = directory.unwrap_or(Path::new("."));
+    File::open(directory)
+        .and_then(|directory| directory.sync_all())
+        .map_err(file_error("sync", directory))
+}
+
+/// Checks that a file of `bytes` bytes could be written to `path`, without changing `path`. Call this before requesting
+/// data that must be stored.
+pub fn check_writable(path: &Path, bytes: usize) -> Result<(), FileError> {
+    let (temporary, content) = (temp_path(path), vec![b' '; bytes]);
+    let written = write_new(&temporary, Readers::Owner, |file| file.write_all(&content));
+    written.and(remove_if_exists(&temporary))
+}
+
+fn remove_if_exists(path: &Path) -> Result<(), FileError> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(file_error("remove", path)(error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Writes `content` to a new file at `path`. Fails if the file exists.
+pub fn create(path: &Path, content: &str, readers: Readers) -> Result<(), FileError> {
+    if path.exists() {
+        return Err(file_error("create", path)(
+            io::ErrorKind::AlreadyExists.into(),
+        ));
+    }
+    replace(path, content, readers)
+}
+
+/// Reads a whole regular file as UTF-8 text.
+pub fn read(path: &Path) -> Result<String, FileError> {
+    let text = |bytes| String::from_utf8(bytes).map_err(|_| io::ErrorKind::InvalidData.into());
+    bytes(path).and_then(text).map_err(file_error("read", path))
+}
+
+/// Reads a whole regular file. Pipes and devices are refused without being opened, because reading them may never
+/// finish.
+pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let found = std::fs::metadata(path)?;
+    if found.is_dir() {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    if !found.is_file() {
+        return Err(io::Error::other(
+            "it is a pipe or a device, not a regular file",
+        ));
+    }
+    if found.len() > MAX_FILE_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    std::fs::read(path)
+}
+
+/// The temporary path, with the suffix `.new`, that is written and then renamed to `path`.
+pub fn temp_path(path: &Path) -> PathBuf {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(".new");
+    path.with_file_name(name)
+}
+
+fn file_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
+    let path = path.to_owned();
+    move |source| FileError { what, path, source }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn mode(path: &Path) -> u32 {
+        std::fs::metadata(path).unwrap().permissions().mode() & 0o777
+    }
+
+    #[test]
+    fn reading_a_directory_device_or_oversized_file_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let why = |path: &Path| bytes(path).unwrap_err();
+        assert_eq!(why(directory.path()).kind(), io::ErrorKind::IsADirectory);
+        let device = Path::new("/dev/zero");
+        assert!(why(device).to_string().contains("not a regular file"));
+        let large = directory.path().join("large");
+        File::create(&large)
+            .unwrap()
+            .set_len(MAX_FILE_BYTES + 1)
+            .unwrap();
+        assert_eq!(why(&large).kind(), io::ErrorKind::FileTooLarge);
+        std::fs::write(&large, [0xff]).unwrap();
+        assert_eq!(bytes(&large).unwrap(), [0xff]);
+        let refused = read(&large).unwrap_err();
+        assert_eq!(refused.source.kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn secret_file_is_owner_only_even_when_it_replaces_a_public_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let keys = directory.path().join("identity");
+        create_private_directory(&keys).unwrap();
+        assert_eq!(mode(&keys), 0o700);
+        let path = keys.join("member.pem");
+        std::fs::write(&path, "for all to see").unwrap();
+        // Simulate a crash between the write and the rename.
+        std::fs::write(keys.join("member.pem.new"), "half").unwrap();
+
+        replace(&path, "secret", Readers::Owner).unwrap();
+
+        assert_eq!(read(&path).unwrap(), "secret");
+        assert_eq!(mode(&path), 0o600);
+        assert!(!keys.join("member.pem.new").exists());
+    }
+
+    #[test]
+    fn a_failed_replacement_leaves_no_temporary_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("occupied");
+        std::fs::create_dir(&path).unwrap();
+        let refused = replace(&path, "new", Readers::Owner).unwrap_err();
+        assert_eq!(refused.what, "replace");
+        assert!(path.is_dir() && !temp_path(&path).exists());
+    }
+
+    #[test]
+    fn create_refuses_to_overwrite_an_existing_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("node.toml");
+        create(&path, "one", Readers::Everybody).unwrap();
+        let refused = create(&path, "two", Readers::Everybody).unwrap_err();
+        assert_eq!(refused.source.kind(), io::ErrorKind::AlreadyExists);
+        assert!(refused.to_string().contains("node.toml"));
+        assert_eq!(read(&path).unwrap(), "one");
+    }
+
+    #[test]
+    fn error_for_a_missing_file_includes_its_path() {
+        let refused = read(Path::new("/nowhere/at/all")).unwrap_err();
+        assert_eq!(refused.to_string(), "cannot read /nowhere/at/all");
+    }
+}

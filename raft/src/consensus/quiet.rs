@@ -1,0 +1,170 @@
+//! Lets an idle group go quiet, by switching openraft's heartbeat and election timers off and on.
+//!
+//! The leader decides once a second, and marks its heartbeats as quiet. The group returns to the ordinary timers on a
+//! write, a failed or missing heartbeat, a new vote, or when either node's failure detector reports the other node.
+//!
+//! openraft's leader leases expire between quiet heartbeats. So the leader renews its lease before it writes, and the
+//! follower delays its election, which gives a working leader the time to renew the lease on the witness.
+
+use std::sync::Arc;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, ServerState};
+use types::Instant;
+
+use super::instance::RaftInstance;
+use super::slot::InstanceSlot;
+use crate::group::{Group, MemberId, Vote};
+use crate::peers::local::LocalState;
+use crate::peers::quiet::{QUIET_INTERVAL, QuietPeriod};
+use crate::plan::MemberKind;
+
+/// The vote, role and last log index of an instance. They do not change in an idle group.
+type Activity<G> = (Vote<G>, ServerState, Option<u64>);
+
+/// Controls the timers of each instance in `slot`. Runs until it is dropped.
+pub(crate) async fn control_timers<G: Group>(slot: Arc<InstanceSlot<G>>, has_streams: bool) {
+    let mut instances = slot.subscribe();
+    loop {
+        let running = Option::clone(&instances.get_and_update());
+        let control = async {
+            match running {
+                Some(running) => running.control_timers(has_streams).await,
+                None => std::future::pending().await,
+            }
+        };
+        // Cancel safe: the next instance starts with the ordinary timers.
+        tokio::select! {
+            biased;
+            _replaced = instances.changed() => {}
+            () = control => {}
+        }
+    }
+}
+
+impl<G: Group> RaftInstance<G> {
+    /// Never returns. Only a transport with streams marks quiet heartbeats.
+    async fn control_timers(&self, has_streams: bool) {
+        let (quiet, clock) = (&self.local.quiet, self.local.clock);
+        let mut tick = clock.next_tick(QUIET_INTERVAL);
+        let mut at_last_tick = None;
+        loop {
+            let period = quiet.period(G::NAME);
+            let deadline = self.set_timers(period);
+            // Cancel safe: all branches only wait.
+            tokio::select! {
+                biased;
+                () = quiet.period_changed(G::NAME, period) => {}
+                () = self.activity_changed(), if period.is_quiet => quiet.end(G::NAME),
+                () = clock.wait_until(deadline) => quiet.end(G::NAME),
+                () = clock.wait_until(Some(tick)) => {
+                    tick = clock.next_tick(QUIET_INTERVAL);
+                    let activity = Some(self.activity());
+                    let is_idle = std::mem::replace(&mut at_last_tick, activity) == activity;
+                    if is_idle && has_streams && self.may_be_quiet(period) {
+                        quiet.extend(G::NAME);
+                        let _has_stopped = self.raft.trigger().heartbeat().await;
+                    } else if self.raft.is_leader() {
+                        quiet.end(G::NAME);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Switches openraft's timers for `period`. Returns when the next quiet heartbeat is overdue or, after the period,
+    /// when elections may resume.
+    fn set_timers(&self, period: QuietPeriod) -> Option<Instant> {
+        let timing = self.local.timing.of(G::NAME);
+        let lease_end = period.contact_until.map(|at| at + timing.election_max);
+        let deadline = if period.is_quiet {
+            lease_end
+        } else {
+            let first_election = lease_end.map(|at| at + timing.election_min);
+            first_election.filter(|at| *at > self.local.clock.now())
+        };
+        let config = self.raft.runtime_config();
+        let elects = deadline.is_none() && !self.local.is_witness();
+        // Each call wakes openraft, even without a change.
+        if config.is_heartbeat_enabled() == period.is_quiet {
+            config.heartbeat(!period.is_quiet);
+        }
+        if config.is_elect_enabled() != elects {
+            config.elect(elects);
+        }
+        deadline
+    }
+
+    fn activity(&self) -> Activity<G> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.vote, metrics.state, metrics.last_log_index)
+    }
+
+    /// Waits until the activity changes or the instance stops. Cancel safe.
+    async fn activity_changed(&self) {
+        let mut metrics = self.raft.metrics();
+        let known = self.activity();
+        while metrics.changed().await.is_ok() && self.activity() == known {}
+    }
+
+    /// Whether this instance leads, and every member votes, has the whole log, replies and allows a quiet group.
+    fn may_be_quiet(&self, period: QuietPeriod) -> bool {
+        let local: &LocalState = &self.local;
+        let (last, matched) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let applied = metrics.last_applied.map(|id| id.index());
+            if metrics.state != ServerState::Leader || applied != metrics.last_log_index {
+                return false;
+            }
+            (metrics.last_applied, metrics.replication.clone())
+        };
+        let timing = local.timing.of(G::NAME);
+        let max_silence = if period.is_quiet {
+            QUIET_INTERVAL + timing.election_max
+        } else {
+            timing.election_min
+        };
+        let is_ready = |voter: MemberId| {
+            let id = voter.to_u64();
+            let silence = local.acknowledged.ago((G::NAME, id), local.clock.now());
+            matched.as_ref().and_then(|all| all.get(&id)) == Some(&last)
+                && silence.is_some_and(|silence| silence < max_silence)
+                && local.quiet.is_allowed_by(voter.node)
+                && (local.kind_of(voter.node) == MemberKind::Witness || local.allows_quiet())
+        };
+        let others: Vec<_> = self.voters().filter(|id| *id != self.id).collect();
+        self.newest_membership().nodes().count() == others.len() + 1
+            && local.others().count() == others.len()
+            && others.into_iter().all(is_ready)
+    }
+
+    /// On the leader, ends the quiet period and waits up to one heartbeat interval for a renewed lease. openraft
+    /// refuses writes and grants votes without one. Cancel safe.
+    pub(crate) async fn wake(&self) {
+        if !self.raft.is_leader() {
+            return;
+        }
+        let (quiet, clock) = (&self.local.quiet, self.local.clock);
+        let timing = self.local.timing.of(G::NAME);
+        quiet.end(G::NAME);
+        let ended_at = quiet.period(G::NAME).contact_until;
+        let deadline = ended_at.map_or(Instant::START, |at| at + timing.heartbeat);
+        if deadline <= clock.now() || self.has_quorum_alone() {
+            return;
+        }
+        let mut metrics = self.raft.metrics();
+        let renewed = async {
+            loop {
+                let acknowledged = metrics.borrow_watched().last_quorum_acked;
+                if acknowledged.is_some_and(|at| at.elapsed() < timing.election_min)
+                    || metrics.changed().await.is_err()
+                {
+                    return;
+                }
+            }
+        };
+        let _timed_out = tokio::time::timeout(clock.until(deadline), renewed).await;
+    }
+}

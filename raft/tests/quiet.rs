@@ -1,0 +1,226 @@
+//! Idle groups go quiet, and return to the ordinary timers in time. The tests measure virtual time.
+
+use std::time::Duration;
+
+use raft::test_support::is_quiet;
+use raft::{GroupStatus, GroupTiming, Health, MAX_DETECTION_TIME};
+use raft_state::ControlOutcome;
+use runtime::Clock;
+use tokio::time::sleep;
+use types::NodeId;
+
+use crate::memory::{A, B, MemoryCluster, W, eventually};
+use crate::support::{self, LoopbackCluster, put_session, set_config};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Offsets of a fault from the last quiet heartbeat.
+const PHASES_MS: [u64; 4] = [10, 330, 660, 990];
+
+/// A quiet cluster whose groups are both led by `A`, `phase_ms` after a heartbeat.
+async fn quiet_cluster(phase_ms: u64) -> MemoryCluster {
+    let trio = MemoryCluster::new().formed().await;
+    for node in [A, B] {
+        trio.cluster(node).set_peer_alive(true);
+    }
+    wait_until_quiet(&trio).await;
+    sleep(2 * SECOND + Duration::from_millis(phase_ms)).await;
+    assert_eq!(groups(&trio, B).map(|it| it.leader), [Some(A); 2]);
+    trio
+}
+
+async fn wait_until_quiet(trio: &MemoryCluster) {
+    let all_quiet = || [A, B, W].iter().all(|id| is_quiet(trio.cluster(*id)));
+    eventually("all members are quiet", all_quiet).await;
+}
+
+fn groups(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {
+    let cluster = trio.cluster(id);
+    [cluster.control.status(), cluster.state.status()]
+}
+
+/// Asserts that `members` see the same healthy leaders and terms for four seconds.
+async fn assert_stable(trio: &MemoryCluster, members: &[NodeId]) {
+    let view = |id| groups(trio, id).map(|it| (it.health, it.leader, it.term));
+    let before = view(A);
+    assert_eq!(before.clone().map(|it| it.1), [Some(A); 2]);
+    for _ in 0..200 {
+        sleep(Duration::from_millis(20)).await;
+        for id in members {
+            assert_eq!(view(*id), before, "member {id}");
+        }
+    }
+}
+
+/// The number of requests that `from` sends to `to` in four seconds.
+async fn requests_sent(trio: &MemoryCluster, from: NodeId, to: NodeId) -> usize {
+    trio.network.record();
+    trio.network.clear_recording();
+    assert_stable(trio, &[A, B, W]).await;
+    let recorded = trio.network.recorded().into_iter();
+    recorded.filter(|it| (it.0, it.1) == (from, to)).count()
+}
+
+/// The longest time for an election with the ordinary timers, plus the test's polling delay.
+fn slowest_election(timing: GroupTiming) -> Duration {
+    2 * timing.election_max + Duration::from_millis(20)
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_leader_sends_one_heartbeat_per_group_and_one_hello_a_second() {
+    let trio = quiet_cluster(10).await;
+    let changes = trio.cluster(B).control.status_changes();
+    for (from, to, most) in [(A, B, 12), (A, W, 12), (B, A, 4), (W, A, 4)] {
+        let sent = requests_sent(&trio, from, to).await;
+        assert!((3..=most).contains(&sent), "{from} to {to}: {sent}");
+    }
+    assert_eq!(changes.has_changed(), Ok(false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_keep_the_ordinary_timers_unless_both_nodes_have_a_detector() {
+    for node in [A, B] {
+        let trio = MemoryCluster::new().formed().await;
+        trio.cluster(node).set_peer_alive(true);
+        sleep(5 * SECOND).await;
+        let sent = requests_sent(&trio, A, B).await;
+        assert!(sent > 110, "only {node} has a detector: {sent}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_lost_while_quiet_is_replaced_within_the_ordinary_timeouts() {
+    for phase_ms in PHASES_MS {
+        let mut trio = quiet_cluster(phase_ms).await;
+        let changes = trio.cluster(B).state.status_changes();
+        let clock = Clock::start();
+        let lost_at = clock.now();
+        trio.kill(A).await;
+        sleep(MAX_DETECTION_TIME).await;
+        trio.cluster(B).set_peer_alive(false);
+        for (group, timing) in [(1, trio.timing.state), (0, trio.timing.control)] {
+            eventually("B leads", || groups(&trio, B)[group].leader == Some(B)).await;
+            let took = clock.now() - lost_at;
+            assert!(took <= slowest_election(timing), "{phase_ms}: {took:?}");
+        }
+        assert_eq!(changes.has_changed(), Ok(true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_that_the_detector_reports_as_alive_is_replaced_after_a_missed_heartbeat() {
+    for phase_ms in PHASES_MS {
+        let mut trio = quiet_cluster(phase_ms).await;
+        trio.kill(A).await;
+        sleep(SECOND + slowest_election(trio.timing.control)).await;
+        assert_eq!(groups(&trio, B).map(|it| it.leader), [Some(B); 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn isolated_quiet_member_reports_no_quorum_within_the_ordinary_timeout() {
+    for phase_ms in PHASES_MS {
+        let trio = quiet_cluster(phase_ms).await;
+        trio.network.partition(&[[A, B], [A, W], [B, W]]);
+        sleep(MAX_DETECTION_TIME).await;
+        for node in [A, B] {
+            trio.cluster(node).set_peer_alive(false);
+        }
+        let mut waited = MAX_DETECTION_TIME;
+        for (group, timing) in [(1, trio.timing.state), (0, trio.timing.control)] {
+            sleep((2 * timing.election_max).saturating_sub(waited)).await;
+            waited = 2 * timing.election_max;
+            for node in [A, B] {
+                assert_eq!(groups(&trio, node)[group].health, Health::NoQuorum);
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn false_report_of_a_failure_causes_no_election() {
+    for phase_ms in PHASES_MS {
+        for (node, recovers) in [(A, false), (A, true), (B, false), (B, true)] {
+            let trio = quiet_cluster(phase_ms).await;
+            trio.cluster(node).set_peer_alive(false);
+            trio.cluster(node).set_peer_alive(recovers);
+            assert_stable(&trio, &[A, B, W]).await;
+            assert_eq!(is_quiet(trio.cluster(A)), recovers);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_stays_when_the_ha_link_fails_while_quiet() {
+    for phase_ms in PHASES_MS {
+        let trio = quiet_cluster(phase_ms).await;
+        trio.network.partition(&[[A, B]]);
+        sleep(MAX_DETECTION_TIME).await;
+        for node in [A, B] {
+            trio.cluster(node).set_peer_alive(false);
+        }
+        assert_stable(&trio, &[A, W]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_witness_ends_the_quiet_period_and_is_reported() {
+    let mut trio = quiet_cluster(10).await;
+    let changes = trio.cluster(B).control.status_changes();
+    trio.kill(W).await;
+    sleep(Duration::from_millis(2_100)).await;
+    assert_eq!(changes.has_changed(), Ok(true));
+    assert_stable(&trio, &[A, B]).await;
+    assert!(!is_quiet(trio.cluster(A)) && !is_quiet(trio.cluster(B)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_to_a_quiet_group_succeeds_at_the_first_attempt() {
+    for node in [A, B] {
+        // The leases of both groups have expired.
+        let trio = quiet_cluster(900).await;
+        let (cluster, clock) = (trio.cluster(node), Clock::start());
+        let started = clock.now();
+        let outcome = cluster.control.propose(set_config(0, "first")).await;
+        assert!(matches!(outcome, Ok(ControlOutcome::ConfigSet { .. })));
+        // A second attempt would start 10 ms later.
+        assert!(clock.now() - started < Duration::from_millis(10));
+        let sessions = vec![put_session(1, 1)];
+        cluster.state.publish(sessions, vec![]).unwrap();
+        sleep(trio.timing.batch_delay + Duration::from_millis(9)).await;
+        assert_eq!(trio.cluster(B).state.state().session_count(), 1);
+        assert_stable(&trio, &[A, B, W]).await;
+        wait_until_quiet(&trio).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_message_reaches_a_quiet_peer_within_one_hello_interval() {
+    let trio = quiet_cluster(10).await;
+    let mut changes = trio.cluster(B).state.status_changes();
+    for number in 0..8 {
+        changes.mark_unchanged();
+        trio.cluster(A).state.post_status_message(vec![number]);
+        sleep(Duration::from_millis(310)).await;
+        let (message, _) = trio.cluster(B).state.status_message(A).unwrap();
+        assert_eq!(
+            (&*message, changes.has_changed()),
+            (&[number][..], Ok(true))
+        );
+        sleep(Duration::from_millis(130) * u32::from(number)).await;
+    }
+    assert!(trio.cluster(W).state.status_message(A).is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_on_grpc_goes_quiet_and_commits_before_and_after_a_node_stops() {
+    let mut lab = LoopbackCluster::formed().await;
+    for node in [A, B] {
+        lab.cluster(node).set_peer_alive(true);
+    }
+    support::eventually("B is quiet", || is_quiet(lab.cluster(B))).await;
+    lab.commit(B, 0, "while quiet").await;
+    support::eventually("B is quiet again", || is_quiet(lab.cluster(B))).await;
+    lab.stop(A).await;
+    lab.cluster(B).set_peer_alive(false);
+    lab.commit(B, 1, "without A").await;
+}

@@ -1,0 +1,160 @@
+//! Probe methods: ARP or Neighbor Discovery on link, ICMP echo through a gateway, and TCP or HTTP for a
+//! service.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+
+use types::MacAddr;
+use wire::presence::{self, HttpProbe};
+
+use crate::filter::Filter;
+use crate::plan::NeighborPlan;
+use crate::socket::{Device, FramePort};
+
+/// The HTTP status codes of a healthy server: success or redirection (RFC 9110 §15).
+const HEALTHY_HTTP_STATUS: Range<u16> = 200..400;
+
+/// Probes one tracked neighbour through its device, with a socket for each kind of reply.
+#[derive(Debug)]
+pub(super) struct ProbeSockets {
+    pub(super) device: Device,
+    /// The source address of the probes.
+    pub(super) source: IpAddr,
+    /// The socket for ARP replies or neighbour advertisements from the on-link neighbour.
+    presence: FramePort,
+    /// The socket for echo or TCP replies, if a remote host or a service is tracked.
+    replies: Option<FramePort>,
+    page: Option<HttpProbe>,
+    /// The random start of the probes' sequence numbers, so that replies cannot be forged off-path.
+    sequence_base: u64,
+    /// The status code of the last HTTP response.
+    pub(super) http_status: Option<u16>,
+}
+
+/// The result of reading the probe sockets.
+#[derive(Debug, Default)]
+pub(super) struct ProbeReplies {
+    /// The on-link neighbour's MAC address, if it replied.
+    pub(super) mac: Option<MacAddr>,
+    /// Whether the tracked neighbour, host or service replied.
+    pub(super) is_answered: bool,
+}
+
+impl ProbeSockets {
+    pub(super) fn open(plan: &NeighborPlan) -> Option<Self> {
+        let device = plan.resolved_device?;
+        let presence = FramePort::open(device, &Filter::neighbor_replies(plan.on_link())).ok()?;
+        // A unicast solicitation needs a source address to be answered (RFC 4861 §7.1.1).
+        let source = match plan.source {
+            IpAddr::V6(address) if address.is_unspecified() => device.mac.link_local().into(),
+            source @ (IpAddr::V4(_) | IpAddr::V6(_)) => source,
+        };
+        let replies = match (plan.tcp_port, plan.gateway) {
+            (Some(port), _) => Some(Filter::service((plan.address, port), source)),
+            (None, Some(_)) => Some(Filter::echoes(plan.address)),
+            (None, None) => None,
+        };
+        let replies = replies.map(|filter| FramePort::open(device, &filter));
+        let page = plan.tcp_port.zip(plan.http_path.as_ref());
+        Some(Self {
+            page: page
+                .map(|(port, path)| HttpProbe::new(source, (plan.address, port).into(), path)),
+            http_status: None,
+            sequence_base: RandomState::new().hash_one(plan.address),
+            device,
+            source,
+            presence,
+            replies: replies.transpose().ok()?,
+        })
+    }
+
+    /// Reads the pending replies, and resets TCP connections that the service has accepted.
+    pub(super) fn read_replies(
+        &mut self,
+        plan: &NeighborPlan,
+        buffer: &mut [u8],
+        reply: &mut Vec<u8>,
+    ) -> ProbeReplies {
+        let mut received = ProbeReplies::default();
+        self.presence.for_each_frame(buffer, |frame| {
+            if let Some(mac) = presence::neighbor_reply(frame, plan.on_link()) {
+                received.mac = Some(mac);
+                received.is_answered |= self.replies.is_none();
+            }
+        });
+        if let Some(replies) = &self.replies {
+            let ends = (self.source, plan.address);
+            replies.for_each_frame(buffer, |frame| {
+                if let Some(page) = &mut self.page {
+                    let status = page.receive(frame, reply);
+                    received.is_answered |=
+                        status.is_some_and(|status| HEALTHY_HTTP_STATUS.contains(&status));
+                    self.http_status = status.or(self.http_status);
+                    send(replies, reply);
+                } else if presence::is_accepted(frame, ends, reply) {
+                    received.is_answered = true;
+                    send(replies, reply);
+                }
+                received.is_answered |= presence::is_ping_reply(frame, ends.0, ends.1);
+            });
+        }
+        received
+    }
+
+    /// Sends an ARP request or neighbour solicitation to the on-link neighbour, by unicast if its MAC address is
+    /// `known`.
+    pub(super) fn probe_link_layer(
+        &self,
+        plan: &NeighborPlan,
+        known: Option<MacAddr>,
+        frame: &mut Vec<u8>,
+    ) {
+        let sender = (self.device.mac, self.source);
+        if presence::neighbor_request(frame, sender, (known, plan.on_link())).is_ok() {
+            send(&self.presence, frame);
+        }
+    }
+
+    /// Sends an echo request or TCP SYN to the tracked host through the neighbour `mac`. Does nothing if only the
+    /// on-link neighbour is tracked.
+    pub(super) fn probe_host(
+        &mut self,
+        plan: &NeighborPlan,
+        mac: MacAddr,
+        number: u64,
+        frame: &mut Vec<u8>,
+    ) {
+        let Some(replies) = &self.replies else {
+            return;
+        };
+        let number = self.sequence_base.wrapping_add(number);
+        if let Some(page) = &mut self.page {
+            page.abort(frame);
+            page.expect_connection(number);
+            send(replies, frame);
+        }
+        let (sender, host) = ((self.device.mac, self.source), (mac, plan.address));
+        let written = match plan.tcp_port {
+            None => presence::ping(frame, sender, host, number),
+            Some(port) => presence::connect(frame, sender, host, (port, number)),
+        };
+        if written.is_ok() {
+            send(replies, frame);
+        }
+    }
+
+    /// The descriptors to poll for input.
+    pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        let ports = std::iter::once(&self.presence).chain(&self.replies);
+        ports.map(FramePort::readable)
+    }
+}
+
+/// Sends `frame` unless it is empty. Errors are ignored: the probe goes unanswered, or the host's connection times out.
+fn send(port: &FramePort, frame: &[u8]) {
+    if !frame.is_empty() {
+        let _unsent = port.send(frame);
+    }
+}
