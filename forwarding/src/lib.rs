@@ -60,11 +60,9 @@ pub use control::interfaces::InterfacesHandle;
 pub use control::nat_ports::NatPortsHandle;
 pub use control::neighbors::NeighborsHandle;
 pub use control::ping::{EchoOrigin, EchoOutcome, EchoPath, PingError, PingHandle};
-pub use control::punt::PuntHandle;
-pub use control::punt::PuntPort;
+pub use control::punt::{PuntHandle, PuntPort};
 pub use control::reconfigure::ConfigHandle;
-pub use control::replication::PendingReport;
-pub use control::replication::ReplicationHandle;
+pub use control::replication::{PendingReport, ReplicationHandle};
 pub use control::reports::{
     DataPlaneCounters, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS,
     NAT_PORTS_PER_ADDRESS, ProcessorStatus, Traffic, WorkerTotals,
@@ -84,19 +82,16 @@ pub use io::device::{
 };
 pub use io::port::PortKind;
 pub use io::punt_socket::PuntSocket;
-pub use model::error::ReconfigureError;
-pub use model::error::{StartError, Stopped};
+pub use model::error::{ReconfigureError, StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{FastPathPreference, InterfacePlan, Plan};
 pub use model::routing::{NextHops, ProbeResult, ProbeTarget, Routing, RoutingPuntFilter};
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
-pub use neighbors::table::NeighborKey;
-pub use neighbors::table::NeighborMap;
+pub use neighbors::table::{NeighborKey, NeighborMap};
 pub use peers::{PathCounter, PathCounters, PathSnapshot, Peers, RECOVERY_BOUNDS};
 pub use pipeline::{Outcome, flow_of};
 pub use shard::flows::Deletion;
-pub use shard::reader::TableReader;
-pub use shard::reader::{SessionRow, SessionTraffic};
+pub use shard::reader::{SessionRow, SessionTraffic, TableReader};
 pub use shard::replicate::{RepairCounts, TableReport};
 pub use state::punt::{PuntCandidate, PuntPath, PuntService, PuntVerdict, Punted, Subscription};

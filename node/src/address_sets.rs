@@ -199,7 +199,7 @@ impl Actor for SetActor {
             self.state.outcomes.clear();
             self.fetcher.iter_mut().for_each(FetcherThread::stop);
         }
-        self.state.compare(now);
+        self.state.update_differences(now);
         if self.published.state.send_if_changed(self.state.clone()) {
             self.merge_at = Some(self.merge_pause_end);
         }

@@ -37,7 +37,6 @@ const IDENTITY_FILES: [&str; 4] = ["member.pem", "ca-key.pem", "ca.pem", "heartb
 /// The file in the identity directory that holds a joining member's private key until the join completes.
 const JOIN_KEY_FILE: &str = "newcomer.pem";
 
-/// Exit status of a failed command.
 const EXIT_FAILED: u8 = 1;
 
 /// Free disk space required before a join. It exceeds the total size of a member's files.
@@ -75,10 +74,8 @@ fn report(made: anyhow::Result<CommandOutput>, json: bool) -> ExitCode {
             let what = format!("{error:#}");
             eprintln!("tandem: {what}");
             if json {
-                println!(
-                    "{}",
-                    json!({ "error": { "what": what, "exit": EXIT_FAILED } })
-                );
+                let object = json!({ "error": { "what": what, "exit": EXIT_FAILED } });
+                println!("{object}");
             }
             return ExitCode::from(EXIT_FAILED);
         }
@@ -125,17 +122,14 @@ impl MemberPaths {
         if let Some(path) = taken.find(|path| path.exists()) {
             bail!(already_member_message(&path));
         }
+        let data = paths.data_directory.display();
         if paths.data_directory.is_file() {
-            bail!(
-                "{} is a file: name another --data-directory",
-                paths.data_directory.display()
-            );
+            bail!("{data} is a file: name another --data-directory");
         }
         let mut states = ["control", "removed"].into_iter();
         if let Some(state) = states.find(|state| paths.data_directory.join(state).exists()) {
             bail!(
-                "{}/{state} belongs to an earlier membership: name another --data-directory, or move that away",
-                paths.data_directory.display()
+                "{data}/{state} belongs to an earlier membership: name another --data-directory, or move that away"
             );
         }
         files::create_private_directory(&paths.identity_dir)?;
@@ -148,11 +142,9 @@ impl MemberPaths {
         let path = self.identity_file(JOIN_KEY_FILE);
         if path.exists() {
             let kept = MemberKey::from_pem(&files::read(&path)?);
+            let path = path.display();
             return kept.with_context(|| {
-                format!(
-                    "{} is not a valid key: move it away, and ask for a new token",
-                    path.display()
-                )
+                format!("{path} is not a valid key: move it away, and ask for a new token")
             });
         }
         let key = MemberKey::generate()?;
@@ -164,13 +156,8 @@ impl MemberPaths {
     fn check_free_space(&self) -> anyhow::Result<()> {
         for directory in [&self.directory, &self.identity_dir] {
             let written = files::check_writable(&directory.join("room"), REQUIRED_FREE_BYTES);
-            written.with_context(|| {
-                format!(
-                    "{} kB are needed in {}",
-                    REQUIRED_FREE_BYTES >> 10,
-                    directory.display()
-                )
-            })?;
+            let kib = REQUIRED_FREE_BYTES >> 10;
+            written.with_context(|| format!("{kib} kB are needed in {}", directory.display()))?;
         }
         Ok(())
     }

@@ -11,12 +11,10 @@ use runtime::{Clock, Subsystem, watch};
 use self::dns::DnsDataPlane;
 use self::network::DataPlane;
 use crate::configuration::running::RunningConfig;
-use crate::process::site::NodeIdentity;
+use crate::process::site::{NodeIdentity, network_interfaces};
 
-/// The name of the lease file in the data directory.
 pub(crate) const LEASE_FILE: &str = "dhcp.leases";
 
-/// The running DHCP and DNS services.
 pub(crate) type Dhcp = ::dhcp::Handle;
 
 pub(crate) fn start(
@@ -45,24 +43,17 @@ pub(crate) fn missing_default_route(
     running: &RunningConfig,
     site: &NodeIdentity,
 ) -> Option<String> {
-    let (router, node) = crate::plan::locate(&running.valid, &site.router, &site.node).ok()?;
-    let mut interfaces = node
-        .device_interfaces
-        .iter()
-        .flat_map(|it| &it.network_interfaces);
-    let unbound = interfaces.clone().find(|it| {
+    let (router, node) = site.locate(&running.valid).ok()?;
+    let unbound = network_interfaces(node).find(|it| {
         it.dhcp == config::valid::Dhcp::Client && !running.leases.contains_key(&it.giid)
     })?;
-    let has_uplink = interfaces.any(|interface| {
-        interface
-            .addresses
-            .iter()
+    let has_uplink = network_interfaces(node).any(|interface| {
+        let mut addresses = interface.addresses.iter();
+        addresses
             .any(|it| it.interface.ip.is_ipv4() && (interface.source_nat || it.gateway.is_some()))
     });
-    let has_route = router
-        .static_routes
-        .iter()
-        .any(|it| it.prefix.addr().is_ipv4() && it.prefix.prefix_len() == 0);
+    let mut statics = router.static_routes.iter();
+    let has_route = statics.any(|it| it.prefix.addr().is_ipv4() && it.prefix.prefix_len() == 0);
     (!has_uplink && !has_route && router.protocols.is_none())
         .then(|| format!("the default route ({} has no DHCP lease)", unbound.name))
 }

@@ -21,7 +21,7 @@ use ha::readiness::{GroupFacts, MAX_LAG, TableSummary};
 use ha::report::MAX_REPORT_AGE;
 use ha::verdict::{Maintenance, NodeFacts, PairFacts, Verdict, VerdictReport};
 use ha::{Assessment, NodeRole, ReadinessFacts};
-use raft::{Cluster, GroupStatus, Health, MemberRole};
+use raft::{Cluster, GroupStatus, Health};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Instant, Name, Revision};
@@ -29,7 +29,7 @@ use types::{Instant, Name, Revision};
 use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
 use crate::process::inputs::{InputChanged, Inputs};
-use crate::process::site::NodeIdentity;
+use crate::process::site::{NodeIdentity, is_voter};
 use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
 use conditions::ConditionStatus;
@@ -101,7 +101,6 @@ pub(crate) struct HealthMonitor {
     pub(crate) state: HealthState,
 }
 
-/// State that the health monitor keeps between evaluations.
 #[derive(Debug, Default)]
 pub(crate) struct HealthState {
     evaluated_at: Instant,
@@ -129,12 +128,10 @@ pub(crate) struct HealthState {
     last_sent_faults: ha::verdict::TrafficFaults,
     /// When the virtual addresses were last announced because of an address conflict.
     defended_at: Option<Instant>,
-    /// When an address conflict was last logged.
     conflict_logged_at: Option<Instant>,
     /// The last logged verdict, and the latest one with the time at which it first appeared.
     logged_verdict: Option<Verdict>,
     latest_verdict: Option<(Verdict, Instant)>,
-    /// The state of the low-disk-space alarm.
     disk: DiskAlarm,
     /// The superseded configurations seen at the last evaluation.
     candidates: Vec<Name>,
@@ -218,9 +215,8 @@ impl HealthMonitor {
             || latest.pair.as_deref().is_some_and(needs_polling);
         let poll_at = is_polling.then(|| self.clock.next_tick(POLL_INTERVAL));
         let report_expiry = self.drift.get().peer().map(|it| it.at + MAX_REPORT_AGE);
-        let fabric_timeout = self
-            .roles
-            .fabric_deadline(self.data_plane.fabric().worked_at());
+        let worked_at = self.data_plane.fabric().worked_at();
+        let fabric_timeout = self.roles.fabric_deadline(worked_at);
         let start_holds = statuses.iter().map(|it| it.ready_at);
         let adverts = statuses.iter().flat_map(|it| &it.members);
         // The audit at each tick usually triggers the periodic evaluation, so that the report includes its result.
@@ -292,7 +288,6 @@ impl HealthMonitor {
         (verdict, here)
     }
 
-    /// Summarizes the committed and the installed session table.
     fn table_summaries(&self) -> [TableSummary; 2] {
         let committed = self.cluster.state.total_digest();
         let installed = self.data_plane.status().counts();
@@ -310,9 +305,7 @@ impl HealthMonitor {
                 Health::Starting | Health::Ok | Health::NoQuorum => None,
             },
             has_leader: status.health == Health::Ok,
-            is_voter: status
-                .member(self.site.id)
-                .is_some_and(|member| member.role == MemberRole::Voter),
+            is_voter: is_voter(status, self.site.id),
             lag,
         }
     }
@@ -347,10 +340,9 @@ impl HealthState {
     /// Returns how long the tracked log entry has been waiting to be applied. A backlog alone is not lag, because there
     /// is always one under load.
     fn lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
-        let still = self
-            .unapplied_entry
-            .filter(|(entry, _)| (applied + 1..=last_log).contains(entry));
-        self.unapplied_entry = still.or((applied < last_log).then_some((last_log, now)));
+        let is_waiting = |(entry, _): &(u64, Instant)| (applied + 1..=last_log).contains(entry);
+        let waiting = self.unapplied_entry.filter(is_waiting);
+        self.unapplied_entry = waiting.or((applied < last_log).then_some((last_log, now)));
         self.unapplied_entry
             .map_or(Duration::ZERO, |(_, since)| now - since)
     }
@@ -367,9 +359,9 @@ impl HealthState {
             self.config_outdated_since = None;
             return running;
         }
-        let waits = now - *self.config_outdated_since.get_or_insert(now);
-        let is_taken_over = waits < MAX_LAG && running != Revision::default();
-        if is_taken_over { committed } else { running }
+        let outdated_for = now - *self.config_outdated_since.get_or_insert(now);
+        let is_applying = outdated_for < MAX_LAG && running != Revision::default();
+        if is_applying { committed } else { running }
     }
 
     /// Records the role, interface states and faults in `facts`, and returns whether they changed, so that the peer
@@ -424,16 +416,11 @@ impl HealthState {
         if now - since < POLL_INTERVAL || self.logged_verdict == Some(verdict) {
             return;
         }
-        let before = self
-            .logged_verdict
-            .replace(verdict)
-            .unwrap_or(Verdict::Unprotected);
-        let checks: Vec<_> = judgement
-            .failed
-            .iter()
-            .map(|failed| format!("{}: {}", failed.check.as_str(), failed.found))
-            .collect();
-        let checks = checks.join("; ");
+        let before = self.logged_verdict.replace(verdict);
+        let before = before.unwrap_or(Verdict::Unprotected);
+        let failed = judgement.failed.iter();
+        let checks = failed.map(|it| format!("{}: {}", it.check.as_str(), it.found));
+        let checks = checks.collect::<Vec<_>>().join("; ");
         if verdict > before {
             tracing::warn!(event = "verdict", %verdict, %before, checks, "HA verdict worsened");
         } else {

@@ -37,12 +37,8 @@ pub(crate) fn start(
         let host = host::HostLinks::new(context.clone(), !hooks.is_empty(), status.clone());
         let host = actors.run("host links", clock, host, devices.shutdown());
         let advertisers = advertise::Advertisers::new(context.clone());
-        let advertisers = actors.run(
-            "router advertisements",
-            clock,
-            advertisers,
-            shutdown.clone(),
-        );
+        let stop = shutdown.clone();
+        let advertisers = actors.run("router advertisements", clock, advertisers, stop);
         let hooks = hooks::HookRunner::new(&context, hooks, status);
         let hooks = async {
             actors.run("hooks", clock, hooks, shutdown).await;

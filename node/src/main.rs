@@ -13,7 +13,7 @@
 //! multicast                    IGMP, MLD and the multicast FIB
 //! replication routing records  session state, FRR, the journal and metric store
 //! configuration roles peer     running configuration, redundancy groups, peer messages
-//! plan probe process generate  configuration compilers and utilities
+//! process plan probe generate  configuration compilers and utilities
 //! ```
 
 mod address_sets;
@@ -104,7 +104,6 @@ fn main() -> ExitCode {
     }
 }
 
-/// The kind of long-running process to start.
 #[derive(Clone, Copy)]
 enum ProcessKind {
     Node,
@@ -146,10 +145,8 @@ fn run(file: &Path, kind: ProcessKind) -> anyhow::Result<()> {
         tracing::warn!(%problem, "node.toml");
     }
     // Two providers in one process would panic at the first handshake; this one is chosen here.
-    if rustls::crypto::ring::default_provider()
-        .install_default()
-        .is_err()
-    {
+    let provider = rustls::crypto::ring::default_provider();
+    if provider.install_default().is_err() {
         anyhow::bail!("another TLS provider was installed before ours");
     }
     // A witness needs only a single-threaded runtime: its main work is Raft, which has its own thread.

@@ -28,7 +28,6 @@ const PIMD_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The handle of the multicast actor.
 #[derive(Clone, Default)]
 pub(crate) struct Multicast {
     router: watch::Sender<Router>,

@@ -29,26 +29,16 @@ pub(crate) mod routes;
 pub(crate) mod service_routes;
 pub(crate) mod virtual_routers;
 
-use config::valid::{DeviceInterface, Node, Router, Valid};
+use config::valid::{DeviceInterface, NetworkInterface, Node, Router, Valid};
 use types::Giid;
 
 /// The committed configuration lacks the router or node that node.toml names.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotConfigured {
-    /// The configuration has no router of that name.
     #[error("the configuration has no router {router}: correct 'router' in node.toml or add it")]
-    Router {
-        /// The router name in node.toml.
-        router: String,
-    },
-    /// The router has no such node.
+    Router { router: String },
     #[error("router {router} has no node {node}: correct 'node' in node.toml or add it")]
-    Node {
-        /// The router name in node.toml.
-        router: String,
-        /// The node name in node.toml.
-        node: String,
-    },
+    Node { router: String, node: String },
 }
 
 /// Looks up a router and one of its nodes in the configuration, by name.
@@ -72,6 +62,12 @@ pub(crate) fn other_node<'a>(router: &'a Router, here: &Node) -> Option<&'a Node
     router.nodes.iter().find(|node| node.name != here.name)
 }
 
+/// The network-interfaces of all devices of `node`.
+pub(crate) fn networks(node: &Node) -> impl Iterator<Item = &NetworkInterface> + Clone {
+    let devices = node.device_interfaces.iter();
+    devices.flat_map(|it| &it.network_interfaces)
+}
+
 /// Identifies the link of a shared device on both nodes: the lowest global ID of its interfaces.
 pub(crate) fn link_id(device: &DeviceInterface) -> Option<Giid> {
     let ids = device.network_interfaces.iter().map(|it| it.giid);
@@ -80,11 +76,8 @@ pub(crate) fn link_id(device: &DeviceInterface) -> Option<Giid> {
 
 /// The [`link_id`] of a Linux device of `node`.
 pub(crate) fn link_of(node: &Node, device: &str) -> Option<Giid> {
-    link_id(
-        node.device_interfaces
-            .iter()
-            .find(|found| found.interface_name == device)?,
-    )
+    let mut devices = node.device_interfaces.iter();
+    link_id(devices.find(|it| it.interface_name == device)?)
 }
 
 #[cfg(test)]

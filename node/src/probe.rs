@@ -17,7 +17,6 @@ use types::{MacAddr, Name, VlanId};
 use wire::icmp::Echo;
 use wire::presence;
 
-/// How long a probe waits for a reply.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Socket read timeout, which determines how often the probe's deadline is checked.
 const READ_TIMEOUT: Duration = Duration::from_millis(20);

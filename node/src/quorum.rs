@@ -17,7 +17,6 @@ use runtime::{Actor, Clock, actor, watch};
 use types::{Instant, Name};
 
 use crate::configuration::running::RunningConfig;
-use crate::plan;
 use crate::probe::ProbeDestination;
 use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::{NodeIdentity, Peer};
@@ -120,9 +119,8 @@ impl Actor for QuorumMonitor {
         } else {
             POLL_INTERVAL
         });
-        let actions = evidence
-            .machine
-            .handle(Event::Sample(facts), self.clock.now());
+        let sample = Event::Sample(facts);
+        let actions = evidence.machine.handle(sample, self.clock.now());
         self.view.send_if_changed(Some(QuorumStatus {
             policy,
             verdict: evidence.machine.verdict().clone(),
@@ -143,19 +141,11 @@ impl QuorumMonitor {
         let peer = &evidence.peer;
         let quorum = self.has_quorum();
         let redundancy = self.roles.statuses();
-        let mut links_up: Vec<Name> = redundancy
-            .iter()
-            .take(1)
-            .flat_map(|status| &status.links)
-            .filter(|link| link.up)
-            .map(|link| link.name.clone())
-            .collect();
-        let heard_ago = self
-            .control
-            .status()
-            .member(peer.id)
-            .and_then(|peer| peer.last_seen_ago);
-        let raft_message_age = heard_ago.filter(|ago| *ago < PEER_EVIDENCE_TTL);
+        let links = redundancy.iter().take(1).flat_map(|status| &status.links);
+        let mut links_up: Vec<Name> = links.filter(|it| it.up).map(|it| it.name.clone()).collect();
+        let control = self.control.status();
+        let last_seen_ago = control.member(peer.id).and_then(|it| it.last_seen_ago);
+        let raft_message_age = last_seen_ago.filter(|ago| *ago < PEER_EVIDENCE_TTL);
         if raft_message_age.is_some() {
             links_up.push(Name::from(RAFT_CONNECTION));
         }
@@ -172,9 +162,8 @@ impl QuorumMonitor {
         }
         evidence.probes.collect(now);
         if !quorum && evidence.probes.is_due(now) {
-            evidence
-                .probes
-                .start_round(self.probe_targets(peer), self.clock, now);
+            let targets = self.probe_targets(peer);
+            evidence.probes.start_round(targets, self.clock, now);
         }
         // Only an active node advertises, so a live standby is detected by its probe replies.
         for device in evidence.probes.peer_reply_devices() {
@@ -182,8 +171,8 @@ impl QuorumMonitor {
                 adverts_on.push(device.clone());
             }
         }
-        for place in links_up.iter().chain(&adverts_on) {
-            evidence.last_seen.insert(place.clone(), now);
+        for path in links_up.iter().chain(&adverts_on) {
+            evidence.last_seen.insert(path.clone(), now);
         }
         // Record when the last Raft message arrived, not the time of this sample.
         if let Some(ago) = raft_message_age {
@@ -219,8 +208,7 @@ impl QuorumMonitor {
     /// The targets of one round of probes: the tie-breakers, and the peer on each shared interface.
     fn probe_targets(&self, peer: &Peer) -> Vec<(ProbeTarget, ProbeDestination)> {
         let running = self.running.get();
-        let Ok((router, node)) = plan::locate(&running.valid, &self.site.router, &self.site.node)
-        else {
+        let Ok((router, node)) = self.site.locate(&running.valid) else {
             return Vec::new();
         };
         let tie_breakers = self.tie_breakers.iter().map(|address| {
@@ -252,12 +240,8 @@ impl QuorumMonitor {
             ?silent_for,
             "all checks show that the peer is down; forcing a quorum"
         );
-        let by = "policy".to_owned();
-        match self
-            .control
-            .force_quorum(ForcedQuorumReason::Evidence, by)
-            .await
-        {
+        let (reason, by) = (ForcedQuorumReason::Evidence, "policy".to_owned());
+        match self.control.force_quorum(reason, by).await {
             Ok(cluster_generation) => tracing::warn!(%cluster_generation, "quorum forced"),
             // The next sample evaluates the policy again, and retries.
             Err(error) => tracing::warn!(%error, "cannot force quorum"),

@@ -40,11 +40,9 @@ pub(crate) const AUDIT_RECOVER_SESSION: &str = "RecoverSession";
 /// The message prefix of events about an SVR peer path.
 pub(crate) const PEER_PATH_PREFIX: &str = "the path to peer";
 
-/// Input to the journal task.
 pub(crate) enum JournalInput {
     /// An entry from this node, with an optional channel that is notified once the entry is published.
     Local(EntryPayload, Option<oneshot::Sender<()>>),
-    /// Entries fetched from the peer.
     FromPeer(Vec<Entry>),
 }
 
@@ -84,12 +82,10 @@ pub(crate) struct JournalSnapshot {
     pub(crate) audited: u64,
 }
 
-/// Statistics of the metric store.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StoreStats {
     pub(crate) bytes: u64,
     pub(crate) series: u64,
-    /// The time taken to store the last sample.
     pub(crate) last_write_time: std::time::Duration,
     /// The distribution of the times taken to store each sample.
     pub(crate) write_times: types::DurationHistogram,
@@ -122,33 +118,25 @@ impl Records {
     }
 
     pub(crate) fn new() -> (Self, RecordChannels) {
-        let ((board_sender, snapshot), (kept_sender, store_stats)) = (
-            watch::channel(JournalSnapshot::default()),
-            watch::channel(StoreStats::default()),
-        );
-        let (shares_sender, traffic) = watch::channel(TrafficSummary::default());
-        let ((journal_inputs, posted), (jobs, queued)) = (
-            mailbox(JOURNAL_QUEUE_CAPACITY),
-            mailbox(ARCHIVE_QUEUE_CAPACITY),
-        );
-        (
-            Self {
-                snapshot,
-                store_stats,
-                traffic,
-                journal_inputs,
-                peer_vector: watch::Sender::default(),
-                jobs,
-                rate_limits: Arc::default(),
-            },
-            RecordChannels {
-                snapshot: board_sender,
-                store_stats: kept_sender,
-                traffic: shares_sender,
-                journal_inputs: posted,
-                jobs: queued,
-            },
-        )
+        let (journal_inputs, queued_inputs) = mailbox(JOURNAL_QUEUE_CAPACITY);
+        let (jobs, queued_jobs) = mailbox(ARCHIVE_QUEUE_CAPACITY);
+        let ends = RecordChannels {
+            snapshot: watch::Sender::default(),
+            store_stats: watch::Sender::default(),
+            traffic: watch::Sender::default(),
+            journal_inputs: queued_inputs,
+            jobs: queued_jobs,
+        };
+        let records = Self {
+            snapshot: ends.snapshot.subscribe(),
+            store_stats: ends.store_stats.subscribe(),
+            traffic: ends.traffic.subscribe(),
+            journal_inputs,
+            peer_vector: watch::Sender::default(),
+            jobs,
+            rate_limits: Arc::default(),
+        };
+        (records, ends)
     }
 
     /// Returns the next entries that the peer lacks, and wakes the replication if the peer has new ones.
@@ -161,9 +149,8 @@ impl Records {
 
     /// Queues `note` for the journal without waiting. If the queue is full, it is dropped and counted.
     pub(crate) fn enqueue(&self, note: impl Into<EntryPayload>) {
-        let _counted = self
-            .journal_inputs
-            .offer(JournalInput::Local(note.into(), None));
+        let input = JournalInput::Local(note.into(), None);
+        let _counted = self.journal_inputs.offer(input);
     }
 
     /// Applies the rate limit of class `kind`. Returns `None` if the event must be skipped, or else the number skipped
@@ -181,13 +168,10 @@ impl Records {
     /// Writes `fact` to the journal, and waits until it appears in the published snapshot.
     pub(crate) async fn write(&self, fact: EntryPayload) -> Result<(), ApiError> {
         let (done, written) = oneshot::channel();
-        let _or_dropped = self
-            .journal_inputs
-            .send(JournalInput::Local(fact, Some(done)))
-            .await;
-        written
-            .await
-            .map_err(|_| ApiError::NotRunning { part: "journal" })
+        let input = JournalInput::Local(fact, Some(done));
+        let _or_dropped = self.journal_inputs.send(input).await;
+        let stopped = ApiError::NotRunning { part: "journal" };
+        written.await.map_err(|_| stopped)
     }
 
     /// Runs `work` on the archive thread and returns its result. If the future is cancelled, `work` may not run.
@@ -221,13 +205,8 @@ pub(crate) fn events_after<'a>(
             .entry((&event.node, event.incarnation))
             .or_insert_with(|| format!("{}-{:x}", event.node, event.incarnation));
         if cursor.is_before(epoch, event.sequence) {
-            let (_, position) = news.push_mut((
-                event,
-                Position {
-                    epoch: epoch.clone(),
-                    offset: event.sequence,
-                },
-            ));
+            let (epoch, offset) = (epoch.clone(), event.sequence);
+            let (_, position) = news.push_mut((event, Position { epoch, offset }));
             cursor.advance(position);
         }
     }

@@ -19,7 +19,6 @@ use sites::StandIns;
 /// The limit for sentences about access, and for warnings.
 const LISTED: usize = 40;
 
-/// The result of a review.
 #[derive(Debug, Default)]
 pub(crate) struct Review {
     /// Who gains and who loses access, a sentence each.
@@ -31,18 +30,16 @@ pub(crate) struct Review {
 /// Reviews `new` for one router or for all, and compares it with `old`. This can take seconds.
 pub(crate) fn review(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> Review {
     let mut review = Review::default();
-    let routers = new.routers().iter();
-    for name in routers
-        .map(|it| it.name.as_str())
-        .filter(|it| router.is_none_or(|only| only == *it))
-    {
+    let names = new.routers().iter().map(|it| it.name.as_str());
+    for name in names.filter(|it| router.is_none_or(|only| only == *it)) {
         let stand_ins = StandIns::new(old.into_iter().chain([new]), name);
         let (old, new) = (old.map(|it| stand_ins.lease(it)), stand_ins.lease(new));
         let Some(located) = new.router(name) else {
             continue;
         };
-        let prefix =
-            (router.is_none() && new.routers().len() > 1).then(|| format!("router {name}: "));
+        let is_ambiguous = router.is_none() && new.routers().len() > 1;
+        let prefix = is_ambiguous.then(|| format!("router {name}: "));
+        let prefix = prefix.unwrap_or_default();
         for node in sites::distinct_nodes(located) {
             let reviewer = Reviewer {
                 stand_ins: &stand_ins,
@@ -52,10 +49,7 @@ pub(crate) fn review(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
             };
             let Review { access, problems } = reviewer.run(old.as_deref());
             for line in access {
-                add_new(
-                    &mut review.access,
-                    prefix.clone().unwrap_or_default() + &line,
-                );
+                add_new(&mut review.access, format!("{prefix}{line}"));
             }
             for problem in problems {
                 add_new(&mut review.problems, problem);
@@ -64,11 +58,16 @@ pub(crate) fn review(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
     }
     if review.access.len() > LISTED {
         review.access.truncate(LISTED);
-        review
-            .access
-            .push("Further changes of access are not listed.".to_owned());
+        let note = "Further changes of access are not listed.";
+        review.access.push(note.to_owned());
     }
     review
+}
+
+/// One line for each problem.
+pub(crate) fn problem_lines(problems: &[Problem]) -> String {
+    let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
+    lines.join("\n")
 }
 
 fn add_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
@@ -91,26 +90,23 @@ impl Reviewer<'_> {
         let old_site = old.and_then(|old| {
             let router = old.router(self.router.name.as_str())?;
             let same = router.nodes.iter().find(|it| it.name == self.node.name);
-            Some(
-                self.stand_ins
-                    .site(old, router, same.or(router.nodes.first())?),
-            )
+            let node = same.or(router.nodes.first())?;
+            Some(self.stand_ins.site(old, router, node))
         });
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
-        let words = Vocabulary::new(&sites, self.stand_ins.names());
+        let vocabulary = Vocabulary::new(&sites, self.stand_ins.names());
         let (mut analysis, mut review) = (Analysis::default(), Review::default());
         let reach = analysis.reach(&site);
-        review.problems = self.check_assertions(&mut analysis, &reach, &words);
+        review.problems = self.check_assertions(&mut analysis, &reach, &vocabulary);
         // Access matters more than the warnings, so it gets the remaining work first.
         if let Some(old_site) = &old_site {
             let before = analysis.reach(old_site);
             let changes = analysis.difference(&before, &reach, LISTED + 1);
             if !analysis.is_exhausted() {
-                review.access = words.changes(&changes);
+                review.access = vocabulary.changes(&changes);
                 review.access.truncate(LISTED + 1);
-                review
-                    .problems
-                    .extend(self.lockouts(old_site, &changes, &words));
+                let lockouts = self.lockouts(old_site, &changes, &vocabulary);
+                review.problems.extend(lockouts);
             }
         }
         let findings = analysis.findings(&reach);
@@ -118,9 +114,8 @@ impl Reviewer<'_> {
             review.problems.push(messages::too_large());
         } else {
             let findings = findings.iter().filter(|it| self.is_certain(it, &site));
-            review
-                .problems
-                .extend(findings.take(LISTED).map(messages::finding));
+            let warnings = findings.take(LISTED).map(messages::finding);
+            review.problems.extend(warnings);
         }
         review
     }
@@ -129,7 +124,7 @@ impl Reviewer<'_> {
         &self,
         analysis: &mut Analysis,
         reach: &Reach<'_>,
-        words: &Vocabulary,
+        vocabulary: &Vocabulary,
     ) -> Vec<Problem> {
         let firewall = &self.valid.authority().firewall;
         if firewall.assertions.is_empty() {
@@ -148,7 +143,7 @@ impl Reviewer<'_> {
             match analysis.check(reach, &conditions, expectation, includes_router) {
                 _ if analysis.is_exhausted() => Some(messages::unchecked(assertion)),
                 AssertionResult::Broken(example) => {
-                    Some(messages::broken(assertion, &example, words))
+                    Some(messages::broken(assertion, &example, vocabulary))
                 }
                 AssertionResult::Vacuous if self.is_only_node() => {
                     Some(messages::vacuous(assertion))
@@ -190,22 +185,18 @@ impl Reviewer<'_> {
     }
 
     /// One warning for ssh and one for the web page, if a sender loses them.
-    fn lockouts(&self, old: &Site, changes: &[Change], words: &Vocabulary) -> Vec<Problem> {
+    fn lockouts(&self, old: &Site, changes: &[Change], vocabulary: &Vocabulary) -> Vec<Problem> {
         let warning = |(name, port)| {
             let key = transport_key(Protocol::TCP, port);
             let mut who = Vec::new();
-            for change in changes
-                .iter()
-                .filter(|it| it.kind == ChangeKind::Loses && it.target == Target::Router)
-            {
-                if change.flows.transports.contains(key) {
-                    add_new(&mut who, words.subject(change));
+            for change in changes {
+                let loses = change.kind == ChangeKind::Loses && change.target == Target::Router;
+                if loses && change.flows.transports.contains(key) {
+                    add_new(&mut who, vocabulary.subject(change));
                 }
             }
-            let was_offered = old
-                .local_services
-                .iter()
-                .any(|it| it.transports.contains(key));
+            let mut offered = old.local_services.iter();
+            let was_offered = offered.any(|it| it.transports.contains(key));
             (was_offered && !who.is_empty()).then(|| messages::lockout(name, &who))
         };
         let services = [

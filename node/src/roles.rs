@@ -93,18 +93,14 @@ impl Roles {
 
     /// The number of groups for which this node is not active; 0 unless there are several groups.
     pub(crate) fn standby_group_count(&self) -> usize {
-        self.groups_if_several()
-            .iter()
-            .filter(|role| !role.is_active())
-            .count()
+        let groups = self.groups_if_several().iter();
+        groups.filter(|role| !role.is_active()).count()
     }
 
-    /// The latest status of each group.
     pub(crate) fn statuses(&self) -> Vec<Arc<GroupStatus>> {
         self.iter().map(|role| role.redundancy.status()).collect()
     }
 
-    /// The latest status of the first group.
     pub(crate) fn first_status(&self) -> Option<Arc<GroupStatus>> {
         self.first().map(|role| role.redundancy.status())
     }
@@ -117,14 +113,12 @@ impl Roles {
 
     /// Notifies each group that the data plane is about to run `valid`; see [`vrrp::Handle::expect_interfaces`].
     pub(crate) fn expect_interfaces(&self, valid: &config::Valid, site: &NodeIdentity) {
-        let Ok((_, node)) = crate::plan::locate(valid, &site.router, &site.node) else {
+        let Ok((_, node)) = site.locate(valid) else {
             return;
         };
         let interfaces = node.device_interfaces.iter().flat_map(|device| {
-            device
-                .network_interfaces
-                .iter()
-                .map(|it| (it.giid, device.interface_name.clone()))
+            let networks = device.network_interfaces.iter();
+            networks.map(|it| (it.giid, device.interface_name.clone()))
         });
         for role in self.iter() {
             role.redundancy
@@ -171,16 +165,11 @@ impl Roles {
     ) -> bool {
         let is_there = |first: &Role| {
             let status = first.redundancy.status();
-            let mut received = status
-                .members
-                .iter()
-                .filter_map(|member| member.last_advert_at);
-            let is_heard = status
-                .peer
-                .is_some_and(|peer| peer.state == PeerState::Active)
+            let mut received = status.members.iter().filter_map(|it| it.last_advert_at);
+            let is_seen = status.peer.is_some_and(|it| it.state == PeerState::Active)
                 || received.any(|at| at > worked_at + IN_FLIGHT_GRACE);
             let has_link = status.members.iter().any(|member| member.link_up);
-            !first.is_active() && (is_heard || !has_link)
+            !first.is_active() && (is_seen || !has_link)
         };
         let is_apart = role.id != GroupId::First && self.first().is_some_and(is_there);
         is_apart && self.is_fabric_down(worked_at, now)
@@ -189,11 +178,7 @@ impl Roles {
     /// Hands all groups over to the standby before this process exits. They are released together, because the peer may
     /// run them as one group and take none until all are free.
     pub(crate) async fn hand_over_all(&self, timeout: Duration) {
-        if !self
-            .statuses()
-            .iter()
-            .any(|status| failover_target(status).is_ok())
-        {
+        if !self.statuses().iter().any(|it| failover_target(it).is_ok()) {
             return;
         }
         let ours = self.iter().filter(|role| role.is_active());

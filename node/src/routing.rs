@@ -39,7 +39,6 @@ use types::{GroupId, Instant};
 use vrrp::NeighborReachability;
 
 use crate::configuration::running::RunningConfig;
-use crate::plan;
 use crate::plan::routes::RoutingIntent;
 use crate::process::inputs::Inputs;
 use crate::process::site::NodeIdentity;
@@ -52,7 +51,6 @@ pub(crate) use view::{RoutingSnapshot, StackView, SweepRecord};
 /// Number of recent stale-route sweeps kept for display.
 const SWEEP_HISTORY_LEN: usize = 20;
 
-/// The handles and paths that the routing actor uses.
 pub(crate) struct RoutingContext {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
@@ -66,9 +64,7 @@ pub(crate) struct RoutingContext {
     pub(crate) view: watch::Sender<RoutingSnapshot>,
 }
 
-/// A command to the routing actor.
 pub(crate) enum RoutingCommand {
-    /// Restart the FRR daemons.
     Restart,
     /// Notify the routing neighbours that this node is stopping and no peer takes over. The reply is sent once that is
     /// done.
@@ -188,11 +184,8 @@ impl RoutingActor {
         let (convergence_records, records) = mailbox(convergence::RECORD_QUEUE_CAPACITY);
         let mut proposers = JoinSet::new();
         proposers.spawn(cluster.state.clone().replicate_routes(wanted));
-        proposers.spawn(convergence::record(
-            records,
-            cluster.control.clone(),
-            ctx.clock,
-        ));
+        let control = cluster.control.clone();
+        proposers.spawn(convergence::record(records, control, ctx.clock));
         Self {
             programs: frr::Installation::new(ctx.frr_directory.clone()),
             running,
@@ -224,7 +217,7 @@ impl RoutingActor {
 
     fn configure(&mut self) {
         let (site, running) = (&self.ctx.site, self.running.get_and_update());
-        if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
+        if let Ok((router, node)) = site.locate(&running.valid) {
             self.intent = Arc::new(RoutingIntent::of(router, node));
             self.next_hops
                 .configure(&self.intent, running.valid.authority(), router, node);
@@ -260,11 +253,8 @@ impl RoutingActor {
         self.updates.hold(here.rib.stale());
         for swept in here.handle(event, &self.intent, self.ctx.clock) {
             let ends_takeover = self.taken_over.remove(&swept.sweep.origin);
-            let role = self
-                .ctx
-                .roles
-                .first()
-                .filter(|_| is_shared && ends_takeover);
+            let role = self.ctx.roles.first();
+            let role = role.filter(|_| is_shared && ends_takeover);
             if let Some(record) = role.and_then(|role| convergence::from_sweep(&swept, role)) {
                 let _logged_anyway = self.convergence_records.offer(record);
             }
@@ -277,10 +267,8 @@ impl RoutingActor {
 
     /// The directory of the running daemons' sockets.
     fn home(&self) -> &Path {
-        self.local_stack
-            .as_ref()
-            .and_then(LocalStack::home)
-            .unwrap_or(&self.ctx.home)
+        let home = self.local_stack.as_ref().and_then(LocalStack::home);
+        home.unwrap_or(&self.ctx.home)
     }
 
     async fn notify_neighbors_of_shutdown(&mut self) {
@@ -302,14 +290,10 @@ impl RoutingActor {
         // Nothing signals that a session processor has released an old FIB version.
         let tick =
             (!self.retired.is_empty()).then(|| self.ctx.clock.next_tick(next_hops::IDLE_POLL));
-        let sweep = self
-            .local_stack
-            .as_ref()
-            .and_then(|it| it.rib.next_deadline());
-        self.poll_at = [self.next_hops.poll_at, sweep, tick]
-            .into_iter()
-            .flatten()
-            .min();
+        let stack = self.local_stack.as_ref();
+        let sweep = stack.and_then(|it| it.rib.next_deadline());
+        let deadlines = [self.next_hops.poll_at, sweep, tick];
+        self.poll_at = deadlines.into_iter().flatten().min();
         self.polled_at = self.ctx.clock.now();
     }
 
@@ -323,10 +307,8 @@ impl RoutingActor {
             dependent: self.dependent.clone(),
             is_standby,
         };
-        let (version, down) = (
-            self.programs.version(now).ok(),
-            self.next_hops.links_down_for_frr(now),
-        );
+        let version = self.programs.version(now).ok();
+        let down = self.next_hops.links_down_for_frr(now);
         let before = (here.speaker(), here.failure.clone());
         here.reconcile(&self.ctx, inputs, version, down).await;
         if before != (here.speaker(), here.failure.clone()) {
@@ -355,11 +337,8 @@ impl RoutingActor {
                 tracing::info!("stopping the routing stack on this node");
                 self.peer_routes = here.rib.learnt().clone();
             }
-            self.taken_over = intent
-                .protocols
-                .iter()
-                .flat_map(local::configured_origins)
-                .collect();
+            let origins = intent.protocols.iter().flat_map(local::configured_origins);
+            self.taken_over = origins.collect();
             let committed = self.ctx.state.routes();
             if !self.is_shared() {
                 self.peer_routes = Fib::default();
@@ -402,11 +381,8 @@ impl RoutingActor {
     fn publish(&mut self) {
         let began = self.ctx.clock.now();
         let (is_shared, has_role) = (self.is_shared(), self.has_role());
-        let learnt = self
-            .local_stack
-            .as_ref()
-            .map_or(&self.peer_routes, |here| here.rib.learnt());
-        let learnt = learnt.clone();
+        let local = self.local_stack.as_ref().map(|here| here.rib.learnt());
+        let learnt = local.unwrap_or(&self.peer_routes).clone();
         let shared = match &mut self.local_stack {
             Some(here) if is_shared => here.replica.offer(&learnt, &self.ctx),
             // Clear the replicated routes, or they would be held as stale whenever the protocols are enabled again.

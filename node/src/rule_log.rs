@@ -38,14 +38,8 @@ impl Actor for RuleLogWriter {
             self.write_at = None;
         }
         let running = self.running.get();
-        if running
-            .valid
-            .authority()
-            .firewall
-            .rules
-            .iter()
-            .any(|it| it.log)
-        {
+        let rules = &running.valid.authority().firewall.rules;
+        if rules.iter().any(|it| it.log) {
             self.write_at.get_or_insert(self.clock.next_tick(INTERVAL));
         }
     }

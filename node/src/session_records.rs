@@ -15,7 +15,7 @@ use runtime::Subsystem;
 use runtime::actor::{Actor, Event};
 use types::Instant;
 
-use crate::plan;
+use crate::process::site::network_interfaces;
 use crate::status::NodeView;
 use collector::Collector;
 use text::Origin;
@@ -95,13 +95,11 @@ impl Actor for Export {
         self.export();
         let soon = self.view.clock.now() + EXPORT_INTERVAL;
         let backlogs = self.collectors.iter().filter_map(Collector::resume_at);
+        let tick = || self.view.clock.next_tick(IDLE_INTERVAL);
         self.deadline = backlogs
             .map(|at| at.max(soon))
             .chain(self.is_batching.then_some(soon))
-            .chain(
-                self.is_enabled()
-                    .then(|| self.view.clock.next_tick(IDLE_INTERVAL)),
-            )
+            .chain(self.is_enabled().then(tick))
             .min();
     }
 
@@ -112,10 +110,8 @@ impl Actor for Export {
 
 impl Export {
     fn export(&mut self) {
-        let (data_plane, mut spare) = (
-            self.view.data_plane.clone(),
-            std::mem::take(&mut self.spare),
-        );
+        let data_plane = self.view.data_plane.clone();
+        let mut spare = std::mem::take(&mut self.spare);
         self.is_batching = false;
         data_plane
             .flows()
@@ -146,24 +142,17 @@ impl Export {
         }
         self.has_otlp = settings.otlp;
         // Removed interfaces keep their names, for the end records of their sessions.
-        if let Ok((_, node)) = plan::locate(&valid, &self.view.site.router, &self.view.site.node) {
-            let interfaces = node
-                .device_interfaces
-                .iter()
-                .flat_map(|it| &it.network_interfaces);
-            self.origin
-                .interfaces
-                .extend(interfaces.map(|it| (it.giid, it.name.clone())));
+        if let Ok((_, node)) = self.view.site.locate(&valid) {
+            let names = network_interfaces(node).map(|it| (it.giid, it.name.clone()));
+            self.origin.interfaces.extend(names);
         }
         let ends = self.is_enabled();
-        self.view
-            .data_plane
-            .flows()
-            .select_records(RecordSelection {
-                starts: ends && settings.starts,
-                ends,
-                denials: ends && settings.denials,
-            });
+        let flows = self.view.data_plane.flows();
+        flows.select_records(RecordSelection {
+            starts: ends && settings.starts,
+            ends,
+            denials: ends && settings.denials,
+        });
     }
 
     fn enqueue(&mut self, records: &[FlowRecord]) {
@@ -179,10 +168,8 @@ impl Export {
             };
             self.otlp_total += records.len() as u64;
             self.otlp_skipped += records.len().saturating_sub(room) as u64;
-            let logs = records
-                .iter()
-                .take(room)
-                .map(|it| text::otlp(it, &self.origin));
+            let exported = records.iter().take(room);
+            let logs = exported.map(|it| text::otlp(it, &self.origin));
             self.view.exporter.session_records(logs.collect());
         }
     }
@@ -190,10 +177,8 @@ impl Export {
     fn otlp_status(&self) -> Option<RecordCollector> {
         let exporter = self.has_otlp.then_some(&self.view.exporter)?;
         let lost = self.otlp_skipped + exporter.lost_session_records();
-        let (kept, logs) = (
-            self.otlp_total.saturating_sub(lost),
-            exporter.counts(telemetry::Signal::Logs),
-        );
+        let kept = self.otlp_total.saturating_sub(lost);
+        let logs = exporter.counts(telemetry::Signal::Logs);
         let queued = kept.min(logs.queued + logs.in_flight);
         Some(RecordCollector {
             name: "opentelemetry".to_owned(),

@@ -40,7 +40,7 @@ impl ShutdownSteps {
     /// Hands over the active role, then notifies the routing neighbours. In that order, because they must keep sending
     /// here until the role has moved.
     async fn run(self) {
-        let (view, orders) = self.routing;
+        let (view, commands) = self.routing;
         self.roles.hand_over_all(HANDOVER_TIMEOUT).await;
         let role = self.roles.first();
         if let Some(role) = role.filter(|role| self.is_alone && role.is_active()) {
@@ -53,25 +53,20 @@ impl ShutdownSteps {
         }
         let (done, is_done) = oneshot::channel();
         let notified = async {
-            orders
-                .send(routing::RoutingCommand::Leave(done))
-                .await
-                .ok()?;
+            let leave = routing::RoutingCommand::Leave(done);
+            commands.send(leave).await.ok()?;
             is_done.await.ok()
         };
         let _in_time = tokio::time::timeout(ROUTING_STOP_TIMEOUT, notified).await;
     }
 }
 
-/// Why the process stops.
 enum StopReason {
     /// SIGTERM or SIGINT was received.
     Signal,
-    /// This member was removed from the cluster.
     Removed(Removed),
     /// The replicated state has diverged, and the process must restart.
     Diverged(Diverged),
-    /// A task exited unexpectedly.
     TaskExited(Option<SubsystemEnd>),
 }
 
@@ -126,17 +121,10 @@ async fn wait_for_optional_divergence(divergence: Option<DivergenceMonitor>) -> 
     }
 }
 
-/// Builds the error for a task that exited unexpectedly.
 pub(crate) fn task_exit_error(end: Option<SubsystemEnd>) -> anyhow::Result<()> {
-    match end {
-        None => bail!("all tasks exited unexpectedly"),
-        Some(SubsystemEnd {
-            name,
-            outcome: Ok(()),
-        }) => bail!("{name} exited unexpectedly"),
-        Some(SubsystemEnd {
-            name,
-            outcome: Err(why),
-        }) => bail!("{name} failed: {why}"),
+    let SubsystemEnd { name, outcome } = end.context("all tasks exited unexpectedly")?;
+    match outcome {
+        Ok(()) => bail!("{name} exited unexpectedly"),
+        Err(why) => bail!("{name} failed: {why}"),
     }
 }

@@ -101,7 +101,6 @@ pub(crate) struct NodeView {
 }
 
 impl NodeView {
-    /// The running configuration.
     pub(crate) fn valid(&self) -> Arc<Valid> {
         Arc::clone(&self.running.get().valid)
     }
@@ -124,6 +123,10 @@ impl NodeView {
         self.clock.unix_nanos(at).to_string()
     }
 
+    pub(crate) fn unix_ms(&self, at: types::Instant) -> u64 {
+        self.clock.unix_nanos(at) / 1_000_000
+    }
+
     /// Whether member `name` has answered recently.
     pub(crate) fn is_reachable(&self, name: &str) -> bool {
         is_reachable(&self.cluster, name)
@@ -132,11 +135,9 @@ impl NodeView {
     /// The settings of the HTTPS API, if it is enabled.
     pub(crate) fn api_settings(&self) -> Option<Settings> {
         let peer = self.site.peer().map(|peer| peer.name.to_string());
-        let mut settings = plan::management::api(
-            self.valid().router(&self.site.router)?,
-            &self.site.node,
-            peer,
-        )?;
+        let valid = self.valid();
+        let router = valid.router(&self.site.router)?;
+        let mut settings = plan::management::api(router, &self.site.node, peer)?;
         settings.also_listen = self.local_services.get().web_endpoints(settings.listen);
         Some(settings)
     }

@@ -171,11 +171,8 @@ impl Export {
         view.exporter
             .configure(settings::collectors(view), otel_resource(view));
         self.has_prometheus = view.api_settings().is_some_and(|it| it.prometheus);
-        if self
-            .revision
-            .replace(record.revision)
-            .is_some_and(|last| last != record.revision)
-        {
+        let last = self.revision.replace(record.revision);
+        if last.is_some_and(|last| last != record.revision) {
             trace_apply(view, &record);
         }
     }
@@ -185,11 +182,8 @@ impl Export {
         let step = settings::metrics_interval(view)
             .map(|it| view.clock.unix_millis() / 1_000 / it.as_secs().max(1));
         if step.is_some_and(|step| std::mem::replace(&mut self.metrics_step, step) != step) {
-            view.exporter.metrics(
-                &metric_values(view),
-                &all_measures(&self.ctx),
-                unix_nanos(view),
-            );
+            let (values, measures) = (metric_values(view), all_measures(&self.ctx));
+            view.exporter.metrics(&values, &measures, unix_nanos(view));
         }
     }
 
@@ -214,10 +208,8 @@ fn seconds(us: i64) -> f64 {
 
 /// The trimmed content of a one-line file; empty if it cannot be read.
 fn read_trimmed(path: &str) -> String {
-    std::fs::read_to_string(path)
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    text.trim().to_owned()
 }
 
 /// The CPU architecture, named according to the OpenTelemetry semantic conventions.

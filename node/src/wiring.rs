@@ -19,16 +19,14 @@ use types::GroupGates;
 use wire::PairKey;
 
 use crate::address_sets::AddressSets;
-use crate::api::peer_rpc;
-use crate::api::{Api, startup};
+use crate::api::{Api, peer_rpc, startup};
 use crate::bootstrap::heartbeat_key::KeyReloader;
 use crate::bootstrap::removed::RemovalWatch;
 use crate::bootstrap::{MemberListWriter, heartbeat_key};
 use crate::configuration::cache::ConfigCache;
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{boot_sysctls, reconcile, running};
-use crate::monitoring;
-use crate::monitoring::Monitor;
+use crate::monitoring::{self, Monitor};
 use crate::plan;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
@@ -38,8 +36,7 @@ use crate::records::{RecordChannels, Records};
 use crate::replication::divergence::DivergenceMonitor;
 use crate::replication::{latency, publish};
 use crate::roles::{Roles, seen_epoch};
-use crate::shutdown;
-use crate::shutdown::ShutdownSteps;
+use crate::shutdown::{self, ShutdownSteps};
 use crate::telemetry;
 
 /// Runs a node until it receives a stop signal or one of its tasks exits.
@@ -171,7 +168,7 @@ fn start(
     let process = process(bootstrap, &cluster);
     let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
     running.fetched = address_sets.fetched();
-    let (router, node) = plan::locate(&running.valid, &site.router, &site.node)?;
+    let (router, node) = site.locate(&running.valid)?;
     let gates = GroupGates::closed(router.redundancy_groups.len());
     let grouping = GroupAssignment::of(router, node);
     let policy = (running.valid.authority(), &*running.fetched);
@@ -233,7 +230,6 @@ fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> ProcessParams {
     }
 }
 
-/// Builds the monitor that restarts a node whose state has diverged.
 fn divergence_monitor(api: &Api) -> DivergenceMonitor {
     DivergenceMonitor {
         clock: api.view.clock,
@@ -243,7 +239,6 @@ fn divergence_monitor(api: &Api) -> DivergenceMonitor {
     }
 }
 
-/// Builds the steps that precede a shutdown.
 fn shutdown_steps(api: &Api) -> ShutdownSteps {
     ShutdownSteps {
         roles: api.view.roles.clone(),

@@ -14,13 +14,10 @@ pub fn fallback(path: &Path) -> PathBuf {
         .canonicalize()
         .unwrap_or_else(|_| directory.to_owned());
     // FNV-1a: every build must compute the same name.
-    let hash = directory
-        .as_os_str()
-        .as_bytes()
-        .iter()
-        .fold(0x811c_9dc5_u32, |hash, byte| {
-            (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
-        });
+    let bytes = directory.as_os_str().as_bytes();
+    let hash = bytes.iter().fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+    });
     let name = path.file_name().unwrap_or_default().display();
     format!("/run/tandem/{hash:08x}-{name}").into()
 }

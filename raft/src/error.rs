@@ -228,6 +228,15 @@ pub enum StoreError {
     },
 }
 
+/// The innermost source of `error`, which is the most specific one.
+pub(crate) fn root_cause(error: &dyn std::error::Error) -> &dyn std::error::Error {
+    let mut innermost = error;
+    while let Some(source) = innermost.source() {
+        innermost = source;
+    }
+    innermost
+}
+
 /// A format version that this build does not know.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{format} version {found}, and the newest that this build supports is {supported}")]

@@ -47,7 +47,6 @@ pub struct AnnouncementCounts {
 #[derive(Clone, Debug)]
 pub struct Announcer {
     addresses: usize,
-    /// The longest time between two refreshes.
     max_refresh_interval: Duration,
     run: Option<Run>,
     rate: Rate,
@@ -55,11 +54,9 @@ pub struct Announcer {
     pub(crate) counts: AnnouncementCounts,
 }
 
-/// The state of a running announcement schedule.
 #[derive(Clone, Debug)]
 struct Run {
     started_at: Instant,
-    /// When the next round is due.
     next_at: Instant,
     /// The index of the next round in [`ROUND_OFFSETS`]; higher values are refreshes.
     round: u32,

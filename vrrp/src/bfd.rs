@@ -17,12 +17,10 @@ use crate::filter::Filter;
 use crate::plan::BfdPlan;
 use crate::socket::{Device, FramePort};
 
-/// The maximum number of packets read from the socket in one iteration.
 const MAX_READS_PER_POLL: usize = 16;
 /// The minimum time allowed for a node that does not receive the same BFD packets to notice the failure by its own
 /// probes.
 const MIN_DETECTION_SKEW: Duration = Duration::from_millis(150);
-/// How many times the final `AdminDown` packet is sent.
 const ADMIN_DOWN_COPIES: u32 = 3;
 
 /// The neighbour's reachability according to its BFD session.
@@ -32,7 +30,6 @@ pub(crate) enum BfdReachability {
     Unknown,
     /// Unknown, because the session is administratively down, which is not a failure (RFC 5882 §4.1).
     AdminDown,
-    /// The session is Up.
     Up,
     /// The session was Up and has failed.
     Down,
@@ -65,26 +62,23 @@ impl Bfd {
         discriminator: NonZeroU32,
         now: Instant,
     ) -> io::Result<Self> {
-        let session = Session::new(
-            Plan {
-                discriminator,
-                desired_min_tx: timers.desired_min_tx,
-                required_min_rx: timers.required_min_rx,
-                detect_mult: timers.detect_mult,
-                is_far: hops == Hops::Many,
-                seed: discriminator.get().into(),
-            },
-            now,
-        );
-        let places = u32::from(u16::MAX - FIRST_SOURCE_PORT) + 1;
-        let place = u16::try_from(discriminator.get() % places).unwrap_or(0);
+        let plan = Plan {
+            discriminator,
+            desired_min_tx: timers.desired_min_tx,
+            required_min_rx: timers.required_min_rx,
+            detect_mult: timers.detect_mult,
+            is_far: hops == Hops::Many,
+            seed: discriminator.get().into(),
+        };
+        let ports = u32::from(u16::MAX - FIRST_SOURCE_PORT) + 1;
+        let offset = u16::try_from(discriminator.get() % ports).unwrap_or(0);
         Ok(Self {
-            session,
+            session: Session::new(plan, now),
             port: FramePort::open(device, &Filter::bfd(ends.1, hops))?,
             device,
             ends,
             hops,
-            src_port: FIRST_SOURCE_PORT + place,
+            src_port: FIRST_SOURCE_PORT + offset,
             reachability: BfdReachability::Unknown,
             is_send_suppressed: false,
             detection_time: Duration::ZERO,

@@ -15,11 +15,8 @@ use crate::unicast::PeerPort;
 impl MemberPlan {
     /// The virtual address that identifies this virtual router in conflict probes.
     pub(crate) fn probe_address(&self) -> Option<IpAddr> {
-        self.addresses
-            .virtual_addresses()
-            .first()
-            .copied()
-            .filter(|_| !self.announced.is_empty())
+        let first = self.addresses.virtual_addresses().first().copied();
+        first.filter(|_| !self.announced.is_empty())
     }
 }
 
@@ -34,10 +31,8 @@ impl BoundSettings {
     /// Opens the members' sockets, reusing those in `before` that still apply.
     pub(crate) fn open(settings: GroupSettings, before: &[BoundMember]) -> Self {
         let open = |plan: &MemberPlan| {
-            BoundMember::open(
-                plan.clone(),
-                before.iter().find(|it| plan.is_same_router(&it.plan)),
-            )
+            let known = before.iter().find(|it| plan.is_same_router(&it.plan));
+            BoundMember::open(plan.clone(), known)
         };
         Self {
             members: settings.members.iter().map(open).collect(),
@@ -73,49 +68,32 @@ impl BoundMember {
             });
             opened.ok().map(Arc::new)
         };
+        let open = |filter: Filter| shared(FramePort::open(plan.resolved_device?, &filter));
         let port = before.and_then(|known| known.port.clone());
         let port = port.or_else(|| {
-            shared(if plan.advertises {
-                FramePort::open_vrrp(plan.resolved_device?, family)
+            if plan.advertises {
+                shared(FramePort::open_vrrp(plan.resolved_device?, family))
             } else {
-                FramePort::open(plan.resolved_device?, &Filter::nothing())
-            })
+                open(Filter::nothing())
+            }
         });
         let peers = plan.unicast_peers.iter().map(|&address| {
             let mut known = before.iter().flat_map(|known| &known.peers);
             let known = known.find(|known| known.address == address);
-            let answers = known.and_then(|known| known.reply_socket.clone());
-            let open = || {
-                shared(FramePort::open(
-                    plan.resolved_device?,
-                    &Filter::neighbor_replies(address),
-                ))
-            };
+            let socket = known.and_then(|known| known.reply_socket.clone());
             PeerPort {
                 address,
-                reply_socket: answers.or_else(open),
+                reply_socket: socket.or_else(|| open(Filter::neighbor_replies(address))),
             }
         });
         let peers = peers.collect();
         let probes = before.filter(|known| known.plan.probe_address() == plan.probe_address());
         let probes = probes.and_then(|known| known.probes.clone());
-        let open = || {
-            shared(FramePort::open(
-                plan.resolved_device?,
-                &Filter::probes(plan.probe_address()?),
-            ))
-        };
-        let probes = probes.or_else(open);
+        let probes = probes.or_else(|| open(Filter::probes(plan.probe_address()?)));
         let liveness = before.and_then(|known| known.liveness.clone());
-        let liveness = liveness
-            .or_else(|| shared(FramePort::open(plan.resolved_device?, &Filter::liveness())));
+        let liveness = liveness.or_else(|| open(Filter::liveness()));
         let replies = before.and_then(|known| known.replies.clone());
-        let replies = replies.or_else(|| {
-            shared(FramePort::open(
-                plan.resolved_device?,
-                &Filter::replies(family, plan.device_mac()),
-            ))
-        });
+        let replies = replies.or_else(|| open(Filter::replies(family, plan.device_mac())));
         Self {
             plan,
             port,
@@ -128,10 +106,8 @@ impl BoundMember {
 
     /// Whether all required sockets are open.
     pub(crate) fn is_open(&self) -> bool {
-        let mut ports = self
-            .peers
-            .iter()
-            .map(|peer| &peer.reply_socket)
+        let peers = self.peers.iter().map(|peer| &peer.reply_socket);
+        let mut ports = peers
             .chain([&self.port, &self.liveness, &self.replies])
             .chain(self.plan.probe_address().map(|_| &self.probes));
         self.plan.resolved_device.is_none() || ports.all(Option::is_some)

@@ -23,10 +23,8 @@ pub(crate) fn watch(probe: &LinkProbe, requests: &Requests, shutdown: &Shutdown)
         let devices: BTreeSet<_> = settings.members.iter().map(|it| &it.plan.device).collect();
         had_carrier.retain(|it| devices.contains(it));
         let mut lost = Vec::new();
-        for device in devices
-            .into_iter()
-            .filter(|it| probe.is_up(it).unwrap_or(false))
-        {
+        let is_up = |it: &&String| probe.is_up(it).unwrap_or(false);
+        for device in devices.into_iter().filter(is_up) {
             match probe.has_carrier(device) {
                 Ok(true) => {
                     had_carrier.insert(device.clone());

@@ -49,10 +49,8 @@ const LATENESS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// For how many intervals of [`GroupPlan::liveness_interval`] the epoch fence stays valid if this thread stalls. The
 /// next renewal comes within one interval, and the peer takes over after the third (RFC 9568 §6.1).
 const FENCE_LEASE_INTERVALS: u32 = 2;
-/// The maximum number of frames read from one socket in one iteration.
 const MAX_READS_PER_SOCKET: usize = 64;
 
-/// The heartbeat thread's outputs, such as the epoch fence and the event queue, and its clock.
 #[derive(Debug)]
 pub(crate) struct Outputs {
     pub(crate) gate: EpochGate,
@@ -77,7 +75,6 @@ pub(crate) struct Driver {
     in_maintenance: bool,
     is_paired: bool,
     injected_fault: Option<fault_injection::InjectedFault>,
-    /// The settings that were last requested.
     last_settings: Arc<BoundSettings>,
     monitor: Monitor,
     requests: Arc<Requests>,
@@ -110,7 +107,6 @@ pub(crate) struct Driver {
     buffer: Vec<u8>,
 }
 
-/// Statistics on how late the heartbeat thread wakes.
 #[derive(Debug, Default)]
 struct Lateness {
     count: u64,
@@ -255,9 +251,8 @@ impl Driver {
 
     fn renew_fence_lease(&mut self, now: Instant) {
         let pace = self.plan.liveness_interval();
-        self.outputs
-            .gate
-            .renew_lease(now + pace * FENCE_LEASE_INTERVALS);
+        let until = now + pace * FENCE_LEASE_INTERVALS;
+        self.outputs.gate.renew_lease(until);
         self.next_fence_renewal_at = now + pace;
     }
 
@@ -298,15 +293,11 @@ impl Driver {
 
     /// The wake-up descriptor, the netlink socket and the sockets on the shared links.
     fn rarely_readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.members
-            .iter()
-            .flat_map(|it| {
-                [
-                    it.readable(),
-                    it.probe_fd(),
-                    it.liveness.port.as_ref().map(|port| port.readable()),
-                ]
-            })
+        let sockets = self.members.iter().flat_map(|it| {
+            let liveness = it.liveness.port.as_ref().map(|port| port.readable());
+            [it.readable(), it.probe_fd(), liveness]
+        });
+        sockets
             .flatten()
             .chain([self.requests.wake.as_fd(), self.monitor.readable()])
     }
@@ -359,10 +350,8 @@ impl Driver {
                             self.dispatch(MachineEvent::PeerSources(sources), now);
                         }
                         let summary = |claim: PeerClaim| (claim.state, claim.lost, claim.parting);
-                        let was_alive = self
-                            .peer_alive_until
-                            .replace(now + PEER_ALIVE_TIMEOUT)
-                            .is_some();
+                        let until = now + PEER_ALIVE_TIMEOUT;
+                        let was_alive = self.peer_alive_until.replace(until).is_some();
                         if !was_alive || self.peer.map(summary) != Some(summary(fresh.claim)) {
                             self.next_status_at = now;
                         }
@@ -405,11 +394,7 @@ impl Driver {
             self.dispatch(MachineEvent::PeerSilent, now);
         }
         for change in changes {
-            self.emit_event(Event::HaLink {
-                name: change.name,
-                up: change.up,
-                rtt: change.rtt,
-            });
+            self.emit_event(change);
         }
         if let Some(ends) = self.links.failed_peer_addresses(now) {
             self.emit_event(Event::FailedPeerAddresses(ends));

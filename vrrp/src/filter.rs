@@ -52,40 +52,15 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Passes no frame, for a port that only sends.
-    pub(crate) const fn nothing() -> Self {
+    const fn on_own_vlan(ether_type: EtherType, conditions: Vec<Condition>) -> Self {
         Self {
-            ether_type: EtherType(0),
-            any_vlan: true,
-            conditions: Vec::new(),
+            ether_type,
+            any_vlan: false,
+            conditions,
         }
     }
 
-    /// Passes ARP replies to the device `mac`, or neighbour advertisements to its link-local address.
-    pub(crate) fn replies(family: Family, mac: types::MacAddr) -> Self {
-        let (ether_type, conditions) = match family {
-            Family::V4 => {
-                let [_, _, tail @ ..] = mac.0;
-                (
-                    EtherType::ARP,
-                    vec![
-                        Load::Half.equals(6, 2),
-                        Load::Word.equals(20, u32::from_be_bytes(tail)),
-                    ],
-                )
-            }
-            Family::V6 => {
-                let [.., a, b, c, d] = mac.link_local().octets();
-                (
-                    EtherType::IPV6,
-                    vec![
-                        Load::Byte.equals(6, Protocol::ICMPV6.0.into()),
-                        Load::Byte.equals(40, ndp::NEIGHBOR_ADVERTISEMENT.into()),
-                        Load::Word.equals(36, u32::from_be_bytes([a, b, c, d])),
-                    ],
-                )
-            }
-        };
+    const fn on_any_vlan(ether_type: EtherType, conditions: Vec<Condition>) -> Self {
         Self {
             ether_type,
             any_vlan: true,
@@ -93,13 +68,29 @@ impl Filter {
         }
     }
 
+    /// Passes no frame, for a port that only sends.
+    pub(crate) const fn nothing() -> Self {
+        Self::on_any_vlan(EtherType(0), Vec::new())
+    }
+
+    /// Passes ARP replies to the device `mac`, or neighbour advertisements to its link-local address.
+    pub(crate) fn replies(family: Family, mac: types::MacAddr) -> Self {
+        match family {
+            Family::V4 => {
+                let [_, _, tail @ ..] = mac.0;
+                let target = Load::Word.equals(20, u32::from_be_bytes(tail));
+                Self::on_any_vlan(EtherType::ARP, vec![Load::Half.equals(6, 2), target])
+            }
+            Family::V6 => {
+                let conditions = ndp_message(ndp::NEIGHBOR_ADVERTISEMENT, 36, mac.link_local());
+                Self::on_any_vlan(EtherType::IPV6, conditions)
+            }
+        }
+    }
+
     /// Passes liveness probes and link hellos.
     pub(crate) const fn liveness() -> Self {
-        Self {
-            ether_type: wire::liveness::ETHER_TYPE,
-            any_vlan: true,
-            conditions: Vec::new(),
-        }
+        Self::on_any_vlan(wire::liveness::ETHER_TYPE, Vec::new())
     }
 
     /// The protocol to bind the socket to. The kernel discards the VLAN tag before it delivers a frame by protocol, so a
@@ -119,21 +110,17 @@ impl Filter {
             Family::V4 => (EtherType::IPV4, 9),
             Family::V6 => (EtherType::IPV6, 6),
         };
-        Self {
-            ether_type,
-            any_vlan: false,
-            conditions: vec![Load::Byte.equals(next_header_at, Protocol::VRRP.0.into())],
-        }
+        let is_vrrp = Load::Byte.equals(next_header_at, Protocol::VRRP.0.into());
+        Self::on_own_vlan(ether_type, vec![is_vrrp])
     }
 
     /// Passes the ARP replies or neighbour advertisements of one neighbour.
     pub(crate) fn neighbor_replies(neighbor: IpAddr) -> Self {
         match neighbor {
-            IpAddr::V4(ip) => Self {
-                ether_type: EtherType::ARP,
-                any_vlan: false,
-                conditions: vec![Load::Half.equals(6, 2), Load::Word.equals(14, ip.to_bits())],
-            },
+            IpAddr::V4(ip) => {
+                let sender = Load::Word.equals(14, ip.to_bits());
+                Self::on_own_vlan(EtherType::ARP, vec![Load::Half.equals(6, 2), sender])
+            }
             IpAddr::V6(ip) => Self::ndp_for_target(ip, ndp::NEIGHBOR_ADVERTISEMENT),
         }
     }
@@ -142,14 +129,10 @@ impl Filter {
     /// address.
     pub(crate) fn probes(address: IpAddr) -> Self {
         match address {
-            IpAddr::V4(ip) => Self {
-                ether_type: EtherType::ARP,
-                any_vlan: false,
-                conditions: vec![
-                    Load::Word.equals(14, 0),
-                    Load::Word.equals(24, ip.to_bits()),
-                ],
-            },
+            IpAddr::V4(ip) => {
+                let target = Load::Word.equals(24, ip.to_bits());
+                Self::on_own_vlan(EtherType::ARP, vec![Load::Word.equals(14, 0), target])
+            }
             IpAddr::V6(ip) => {
                 let mut filter = Self::ndp_for_target(ip, ndp::NEIGHBOR_SOLICITATION);
                 filter.conditions.push(Load::Word.equals(8, 0));
@@ -158,19 +141,8 @@ impl Filter {
         }
     }
 
-    /// Passes Neighbor Discovery messages of type `kind` for `target`. Only the target's last four bytes are compared;
-    /// the parser checks the rest.
     fn ndp_for_target(target: Ipv6Addr, kind: u8) -> Self {
-        let [.., a, b, c, d] = target.octets();
-        Self {
-            ether_type: EtherType::IPV6,
-            any_vlan: false,
-            conditions: vec![
-                Load::Byte.equals(6, Protocol::ICMPV6.0.into()),
-                Load::Byte.equals(40, kind.into()),
-                Load::Word.equals(60, u32::from_be_bytes([a, b, c, d])),
-            ],
-        }
+        Self::on_own_vlan(EtherType::IPV6, ndp_message(kind, 60, target))
     }
 
     /// Passes a host's replies to this node's pings (RFC 792, RFC 4443 §4.2).
@@ -206,27 +178,22 @@ impl Filter {
     fn of_host(host: IpAddr, protocol: Protocol, (at, value): (u32, u16)) -> Self {
         let protocol = protocol.0.into();
         match host {
-            IpAddr::V4(ip) => Self {
-                ether_type: EtherType::IPV4,
-                any_vlan: false,
-                conditions: vec![
+            IpAddr::V4(ip) => {
+                let conditions = vec![
                     Load::Byte.equals(0, 0x45),
                     Load::Byte.equals(9, protocol),
                     Load::Word.equals(12, ip.to_bits()),
                     Load::Half.equals(20 + at, value.into()),
-                ],
-            },
+                ];
+                Self::on_own_vlan(EtherType::IPV4, conditions)
+            }
             IpAddr::V6(ip) => {
-                let [.., a, b, c, d] = ip.octets();
-                Self {
-                    ether_type: EtherType::IPV6,
-                    any_vlan: false,
-                    conditions: vec![
-                        Load::Byte.equals(6, protocol),
-                        Load::Word.equals(20, u32::from_be_bytes([a, b, c, d])),
-                        Load::Half.equals(40 + at, value.into()),
-                    ],
-                }
+                let conditions = vec![
+                    Load::Byte.equals(6, protocol),
+                    last_word(20, ip),
+                    Load::Half.equals(40 + at, value.into()),
+                ];
+                Self::on_own_vlan(EtherType::IPV6, conditions)
             }
         }
     }
@@ -252,6 +219,21 @@ impl Filter {
         program.push(SockFilter::new(RETURN, 0, 0, 0));
         program
     }
+}
+
+/// Compares only the last four bytes of `ip`, at offset `at`; the parser checks the rest.
+fn last_word(at: u32, ip: Ipv6Addr) -> Condition {
+    let [.., a, b, c, d] = ip.octets();
+    Load::Word.equals(at, u32::from_be_bytes([a, b, c, d]))
+}
+
+/// Matches Neighbor Discovery messages of type `kind` that have the [`last_word`] of `ip` at offset `at`.
+fn ndp_message(kind: u8, at: u32, ip: Ipv6Addr) -> Vec<Condition> {
+    vec![
+        Load::Byte.equals(6, Protocol::ICMPV6.0.into()),
+        Load::Byte.equals(40, kind.into()),
+        last_word(at, ip),
+    ]
 }
 
 /// Refuses frames of other VLANs, whose tag the kernel has already removed.

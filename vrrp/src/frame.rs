@@ -44,7 +44,6 @@ invalid_reasons! {
     NotLinkLocal "not-link-local" "Its first IPv6 address is not link-local.",
 }
 
-/// Maps a failed receive check to its discard reason.
 impl From<ReceiveError> for Invalid {
     fn from(error: ReceiveError) -> Self {
         match error {

@@ -13,12 +13,12 @@ use types::{Instant, NodeId};
 use vrrp_machine::{PeerClaim, Priority};
 use wire::heartbeat::{Codec, Datagram};
 
+use crate::event::Event;
 use crate::link::{Freshness, LinkTracker};
 use crate::plan::{GroupPlan, StartError};
 use crate::status::LinkStatus;
 
 use failure_detection::FailureDetector;
-pub(crate) use one_link::LinkChange;
 use one_link::{Arrival, Link};
 
 /// A received heartbeat that is newer than all earlier ones on any link.
@@ -29,15 +29,12 @@ pub(crate) struct NewHeartbeat {
     pub(crate) sources: Option<Vec<IpAddr>>,
 }
 
-/// The result of one read from an HA link.
 #[derive(Debug)]
 pub(crate) enum LinkRead {
-    /// A new heartbeat to pass to the state machine.
     Heartbeat(NewHeartbeat),
     /// A duplicate, an invalid datagram or an error, which only updated the link's state. More datagrams may be
     /// pending.
     Consumed,
-    /// No datagram is pending.
     Empty,
 }
 
@@ -69,14 +66,11 @@ impl HaLinks {
     pub(crate) fn open(plan: &GroupPlan, boot: u64) -> Result<Self, StartError> {
         let links = plan.links.iter().map(|link| Link::open(link, boot));
         let links = links.collect::<Result<_, _>>()?;
+        let key = plan.heartbeat_key.clone();
         Ok(Self {
             links,
             peer: plan.peer,
-            codec: Codec::new(
-                &plan.cluster,
-                plan.group.as_str(),
-                plan.heartbeat_key.clone(),
-            ),
+            codec: Codec::new(&plan.cluster, plan.group.as_str(), key),
             interval: plan.heartbeat_interval(),
             stall_interval: plan.stall_interval(),
             peer_interval: Duration::ZERO,
@@ -107,7 +101,6 @@ impl HaLinks {
         (self.interval, self.stall_interval) = (plan.heartbeat_interval(), plan.stall_interval());
     }
 
-    /// Whether heartbeats are sent, which requires a peer and at least one HA link.
     fn sends_heartbeats(&self) -> bool {
         self.peer.is_some() && !self.links.is_empty()
     }
@@ -122,7 +115,6 @@ impl HaLinks {
         }
     }
 
-    /// Whether the periodic heartbeat is due.
     pub(crate) fn send_due(&self, now: Instant) -> bool {
         self.sends_heartbeats() && now >= self.next_send_at
     }
@@ -161,7 +153,6 @@ impl HaLinks {
         }
     }
 
-    /// Reads the next datagram from the link with this `index`.
     pub(crate) fn next(&mut self, index: usize, buffer: &mut [u8], now: Instant) -> LinkRead {
         let Some(link) = self.links.get_mut(index) else {
             return LinkRead::Empty;
@@ -172,14 +163,12 @@ impl HaLinks {
             Arrival::Nothing => return LinkRead::Empty,
         };
         let bytes = buffer.get(..length).unwrap_or(&[]);
-        let Ok(datagram) = self.codec.decode(bytes) else {
+        let decoded = self.codec.decode(bytes).ok();
+        let Some(datagram) = decoded.filter(|it| self.peer.is_none_or(|peer| peer == it.node))
+        else {
             link.undecoded += 1;
             return LinkRead::Consumed;
         };
-        if self.peer.is_some_and(|peer| peer != datagram.node) {
-            link.undecoded += 1;
-            return LinkRead::Consumed;
-        }
         match link.tracker.accept(&datagram, now) {
             Ok(taken) if self.is_newest(&datagram, taken) => {
                 LinkRead::Heartbeat(self.accept_heartbeat(datagram))
@@ -200,10 +189,8 @@ impl HaLinks {
     fn accept_heartbeat(&mut self, datagram: Datagram) -> NewHeartbeat {
         self.newest = Some((datagram.boot, datagram.sequence));
         self.peer_interval = datagram.interval;
-        let hears_us = self
-            .links
-            .iter()
-            .any(|link| link.tracker.is_bidirectional());
+        let mut links = self.links.iter();
+        let hears_us = links.any(|link| link.tracker.is_bidirectional());
         let sources = (datagram.sources != self.peer_sources).then(|| {
             self.peer_sources.clone_from(&datagram.sources);
             datagram.sources
@@ -233,7 +220,7 @@ impl HaLinks {
     }
 
     /// Checks every link's timeout. Returns whether any link is up, and the links whose state changed.
-    pub(crate) fn check(&mut self, now: Instant) -> (bool, Vec<LinkChange>) {
+    pub(crate) fn check(&mut self, now: Instant) -> (bool, Vec<Event>) {
         let mut any = false;
         let mut changes = Vec::new();
         for link in &mut self.links {
@@ -263,7 +250,6 @@ impl HaLinks {
         self.links.len()
     }
 
-    /// The descriptors to poll for input.
     pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.links.iter().flat_map(Link::readable)
     }

@@ -100,7 +100,6 @@ impl Requests {
         (epoch != Epoch::NONE).then_some(epoch)
     }
 
-    /// Takes the reason of the pending release request, if there is one.
     pub(crate) fn take_release(&self) -> Option<SwitchoverReason> {
         let index = self.release.swap(NO_RELEASE, Ordering::AcqRel);
         RELEASE_REASONS.get(usize::from(index)).copied()
@@ -122,7 +121,7 @@ impl Requests {
         self.expected
             .load()
             .as_ref()
-            .is_some_and(|expected| expected.get(&member.giid) != Some(&member.device))
+            .is_some_and(|it| it.get(&member.giid) != Some(&member.device))
     }
 
     /// The priority penalty that the node sets for conditions other than tracked neighbours.
@@ -130,28 +129,23 @@ impl Requests {
         **self.penalty.load()
     }
 
-    /// Whether the node is in maintenance mode.
     pub(crate) fn in_maintenance(&self) -> bool {
         self.in_maintenance.load(Ordering::Acquire)
     }
 
-    /// Takes the pending request to announce the virtual addresses again.
     pub(crate) fn take_announce(&self) -> bool {
         self.announce.swap(false, Ordering::AcqRel)
     }
 
-    /// Takes the pending request to simulate a node failure.
     pub(crate) fn take_simulate_node_failure(&self) -> bool {
         self.simulate_node_failure.swap(false, Ordering::AcqRel)
     }
 
-    /// Takes the pending request to simulate a link failure, and returns its interface.
     pub(crate) fn take_injected_fault(&self) -> Option<Giid> {
         let number = self.injected_fault.swap(u32::MAX, Ordering::AcqRel);
         u16::try_from(number).ok().map(Giid)
     }
 
-    /// Takes the pending request to reclaim the active role after a drill.
     pub(crate) fn take_recall(&self) -> bool {
         self.recall.swap(false, Ordering::AcqRel)
     }
@@ -162,7 +156,6 @@ impl Requests {
     }
 }
 
-/// Encodes the expected peer for storage in an atomic.
 fn encode_peer(peer: Option<NodeId>) -> u16 {
     peer.map_or(NO_PEER, |peer| peer.0.into())
 }
@@ -177,9 +170,8 @@ pub struct Handle {
 impl Handle {
     /// Reports an epoch that the control group has recorded. An Active node with a lower epoch steps down at once.
     pub fn report_recorded_epoch(&self, epoch: Epoch) {
-        self.requests
-            .seen_epoch
-            .fetch_max(epoch.0, Ordering::AcqRel);
+        let highest = &self.requests.seen_epoch;
+        highest.fetch_max(epoch.0, Ordering::AcqRel);
         self.wake();
     }
 
@@ -226,9 +218,8 @@ impl Handle {
     pub fn reconfigure(&self, settings: GroupSettings) {
         let before = self.requests.settings();
         if before.settings != settings || !before.members.iter().all(BoundMember::is_open) {
-            self.requests
-                .settings
-                .store(Arc::new(BoundSettings::open(settings, &before.members)));
+            let bound = BoundSettings::open(settings, &before.members);
+            self.requests.settings.store(Arc::new(bound));
             self.wake();
         }
     }
@@ -335,7 +326,7 @@ pub fn start(
     // gives the peer this node's wall clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
     let group = Group::new(plan.for_machine(&plan.settings, boot)?).map_err(StartError::Group)?;
-    let orders = Arc::new(Requests::new(&plan, bound).map_err(StartError::Thread)?);
+    let requests = Arc::new(Requests::new(&plan, bound).map_err(StartError::Thread)?);
     let monitor = Monitor::open().map_err(StartError::Thread)?;
     let outputs = Outputs {
         gate,
@@ -344,22 +335,18 @@ pub fn start(
         events,
     };
     let name = THREAD_NAMES[plan.group_id];
-    let driver = Driver::new(plan, group, members, monitor, Arc::clone(&orders), outputs)?;
+    let shared = Arc::clone(&requests);
+    let driver = Driver::new(plan, group, members, monitor, shared, outputs)?;
     let status = driver.status();
     subsystem
         .spawn_thread(name, move |shutdown| driver.run(&shutdown))
         .map_err(StartError::Thread)?;
-    let (probe, carrier_requests) = (
-        LinkProbe::open().map_err(StartError::Thread)?,
-        Arc::clone(&orders),
-    );
+    let probe = LinkProbe::open().map_err(StartError::Thread)?;
+    let carrier_requests = Arc::clone(&requests);
     subsystem
         .spawn_thread("carrier", move |shutdown| {
             crate::carrier::watch(&probe, &carrier_requests, &shutdown);
         })
         .map_err(StartError::Thread)?;
-    Ok(Handle {
-        requests: orders,
-        status,
-    })
+    Ok(Handle { requests, status })
 }

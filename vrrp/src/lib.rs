@@ -9,7 +9,7 @@
 //!  HA links ── UDP heartbeats ─────────┤   heartbeat thread     ├──► adverts, heartbeats
 //!  kernel ──── netlink: link changes ──┼──► vrrp_machine::Group ┼──► gratuitous ARP, unsolicited NA
 //!  neighbours ─ ARP, ND, BFD ──────────┤                        ├──► probes and BFD to tracked neighbours
-//!  Handle ──── eventfd ────────────────┘                        └──► Outlet<Event>, GroupStatus
+//!  Handle ──── eventfd ────────────────┘                        └──► Event, GroupStatus
 //! ```
 
 pub mod announce;

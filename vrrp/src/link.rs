@@ -108,14 +108,11 @@ impl LinkTracker {
         let has_fresh_echo = self.is_fresh_echo(datagram, now);
         match self.last {
             Some(last) if last.boot == datagram.boot => {
-                let Some(step) = datagram
-                    .sequence
-                    .checked_sub(last.sequence)
-                    .filter(|s| *s > 0)
-                else {
+                let step = datagram.sequence.saturating_sub(last.sequence);
+                if step == 0 {
                     self.replayed += 1;
                     return Err(Replayed);
-                };
+                }
                 self.lost += step - 1;
                 if step <= MIN_OUTAGE_GAP {
                     self.scattered += step - 1;
@@ -135,16 +132,14 @@ impl LinkTracker {
         if has_fresh_echo {
             self.measure(datagram, now);
         }
+        let fresh_echo = datagram.echo.filter(|_| has_fresh_echo);
         self.last = Some(LastHeartbeat {
             boot: datagram.boot,
             sequence: datagram.sequence,
             at: now,
             sent_at: datagram.sent_at,
             interval: datagram.interval,
-            echoed: datagram
-                .echo
-                .filter(|_| has_fresh_echo)
-                .map(|echo| echo.sent_at),
+            echoed: fresh_echo.map(|echo| echo.sent_at),
         });
         Ok(if has_fresh_echo {
             Freshness::Proven
@@ -277,8 +272,8 @@ impl LinkTracker {
     /// the process's clock started.
     pub fn clock_ahead_us(&self) -> Option<i64> {
         let last = self.last.filter(|last| last.echoed.is_some())?;
-        let way = i128::try_from(self.rtt?.as_nanos() / 2).ok()?;
-        let theirs = i128::from(last.boot) + i128::from(last.sent_at) + way;
+        let one_way = i128::try_from(self.rtt?.as_nanos() / 2).ok()?;
+        let theirs = i128::from(last.boot) + i128::from(last.sent_at) + one_way;
         let ours = i128::from(self.own_boot) + i128::from(last.at.as_nanos());
         i64::try_from((theirs - ours) / 1_000).ok()
     }

@@ -75,13 +75,10 @@ pub(crate) struct LinkChecks {
 
 impl LinkChecks {
     pub(crate) fn new(plan: &GroupPlan) -> Self {
+        let key = plan.heartbeat_key.clone();
         Self {
             node: plan.node,
-            codec: Codec::new(
-                &plan.cluster,
-                plan.group.as_str(),
-                plan.heartbeat_key.clone(),
-            ),
+            codec: Codec::new(&plan.cluster, plan.group.as_str(), key),
             plan: Arc::default(),
             devices: BTreeMap::new(),
             peer_reaches: Vec::new(),
@@ -100,10 +97,8 @@ impl LinkChecks {
             .retain(|name, _| plan.devices.contains_key(name));
         for (name, networks) in &plan.devices {
             let networks = networks.iter().map(|(id, it)| (*id, it.hosts.as_slice()));
-            self.devices
-                .entry(name.clone())
-                .or_default()
-                .configure(networks, is_startup);
+            let check = self.devices.entry(name.clone()).or_default();
+            check.configure(networks, is_startup);
         }
         self.plan = plan;
     }
@@ -145,11 +140,8 @@ impl LinkChecks {
         self.next_at = now + TICK;
         self.suggest(&Arc::clone(&self.plan).peer_unanswered);
         for member in members {
-            if let Some((check, port)) = self
-                .devices
-                .get_mut(member.device())
-                .zip(member.replies.as_ref())
-            {
+            let check = self.devices.get_mut(member.device());
+            if let Some((check, port)) = check.zip(member.replies.as_ref()) {
                 port.for_each_frame(buffer, |frame| {
                     if let Some((host, _)) = presence::responder(frame) {
                         check.answered(host);
@@ -203,11 +195,8 @@ impl LinkChecks {
 
     fn send(&self, member: &Member, transmit: Transmit) {
         let (Transmit::Hello { interface, .. } | Transmit::Probe(interface, _)) = transmit;
-        let network = self
-            .plan
-            .devices
-            .get(member.device())
-            .and_then(|it| it.get(&interface));
+        let networks = self.plan.devices.get(member.device());
+        let network = networks.and_then(|it| it.get(&interface));
         let Some((network, port)) = network.zip(member.port()) else {
             return;
         };

@@ -57,10 +57,8 @@ impl Path {
 
     /// A probe interval begins.
     pub(crate) fn age(&mut self) {
-        self.last = self
-            .last
-            .map(|(mac, age)| (mac, age + 1))
-            .filter(|(_, age)| *age <= MISSES);
+        let aged = self.last.map(|(mac, age)| (mac, age + 1));
+        self.last = aged.filter(|(_, age)| *age <= MISSES);
     }
 }
 
@@ -80,18 +78,14 @@ impl Liveness {
         self.path.unicast_misses = self.path.unicast_misses.saturating_add(1);
         for dst in unicast.into_iter().chain(broadcast) {
             let (vrid, is_ipv6) = router(plan);
-            send(
-                self.port.as_deref(),
-                plan,
-                dst,
-                Message {
-                    is_reply: false,
-                    was_broadcast: dst.is_group(),
-                    is_ipv6,
-                    vrid,
-                    boot,
-                },
-            );
+            let message = Message {
+                is_reply: false,
+                was_broadcast: dst.is_group(),
+                is_ipv6,
+                vrid,
+                boot,
+            };
+            send(self.port.as_deref(), plan, dst, message);
         }
     }
 
@@ -119,19 +113,14 @@ impl Liveness {
             path.last = Some((src, 0));
             has_replied |= message.is_reply;
             if !message.is_reply {
-                send(
-                    Some(port),
-                    plan,
-                    src,
-                    Message {
-                        is_reply: true,
-                        ..message
-                    },
-                );
+                let reply = Message {
+                    is_reply: true,
+                    ..message
+                };
+                send(Some(port), plan, src, reply);
             } else if message.was_broadcast {
-                path.broadcast_replies = path
-                    .broadcast_replies
-                    .saturating_add(plan.mac.is_some().into());
+                let step = u8::from(plan.mac.is_some());
+                path.broadcast_replies = path.broadcast_replies.saturating_add(step);
             } else {
                 (path.unicast_misses, path.broadcast_replies) = (0, 0);
             }

@@ -21,12 +21,10 @@ use crate::socket::FramePort;
 use crate::status::{MemberStateChange, MemberStatus, Vrrpv2Router};
 use crate::unicast::UnicastPeers;
 
-/// The minimum time between two warnings about received VRRP frames.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of announcements that one member sends before the thread serves the other members and its timers.
 const ANNOUNCEMENT_BATCH: usize = 128;
 
-/// The sockets, announcement schedule and counters of one virtual router.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
@@ -72,40 +70,30 @@ struct Counters {
 }
 
 impl Member {
-    pub(crate) fn new(id: MemberId, placed: BoundMember, checksum: ChecksumForm) -> Self {
-        let BoundMember {
-            plan,
-            port,
-            peers,
-            probes,
-            liveness,
-            replies,
-        } = placed;
+    pub(crate) fn new(id: MemberId, bound: BoundMember, checksum: ChecksumForm) -> Self {
         let mut unicast = UnicastPeers::default();
-        unicast.set_peers(peers);
-        let framer = framer(&plan, checksum);
+        unicast.set_peers(bound.peers);
         Self {
             id,
-            announcer: announcer(&plan),
-            framer,
-            port,
+            announcer: announcer(&bound.plan),
+            framer: framer(&bound.plan, checksum),
+            port: bound.port,
             unicast,
-            probes,
+            probes: bound.probes,
             liveness: Liveness {
-                port: liveness,
+                port: bound.liveness,
                 path: Path::default(),
             },
-            replies,
+            replies: bound.replies,
             has_carrier: false,
             link_up: false,
             counters: Counters::default(),
             frame: Vec::with_capacity(2_048),
-            plan,
+            plan: bound.plan,
             checksum,
         }
     }
 
-    /// The source address of the member's advertisements.
     pub(crate) const fn source(&self) -> IpAddr {
         self.framer.source()
     }
@@ -116,32 +104,20 @@ impl Member {
 
     /// Applies the plan and sockets of `next`. Returns whether the virtual addresses must be announced again.
     pub(crate) fn reconfigure(&mut self, next: &BoundMember) -> bool {
-        let announced_state = |plan: &MemberPlan| {
-            (
-                plan.resolved_device,
-                plan.mac,
-                plan.max_refresh,
-                plan.announced.clone(),
-            )
-        };
-        let has_changed = announced_state(&next.plan) != announced_state(&self.plan);
-        let BoundMember {
-            plan,
-            port,
-            peers,
-            probes,
-            liveness,
-            replies,
-        } = next.clone();
-        if (plan.resolved_device, plan.mac) != (self.plan.resolved_device, self.plan.mac) {
+        let (old, new) = (&self.plan, &next.plan);
+        let has_moved = (new.resolved_device, new.mac) != (old.resolved_device, old.mac);
+        let has_changed =
+            has_moved || new.max_refresh != old.max_refresh || new.announced != old.announced;
+        if has_moved {
             self.liveness.path = Path::default();
         }
-        self.liveness.port = liveness;
-        self.probes = probes;
-        self.replies = replies;
-        self.unicast.set_peers(peers);
-        self.plan = plan;
-        self.port = port;
+        let next = next.clone();
+        self.liveness.port = next.liveness;
+        self.probes = next.probes;
+        self.replies = next.replies;
+        self.unicast.set_peers(next.peers);
+        self.plan = next.plan;
+        self.port = next.port;
         self.framer = framer(&self.plan, self.checksum);
         if has_changed {
             // The foreign router may have been the peer, which applied the new addresses first.
@@ -205,15 +181,12 @@ impl Member {
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
             Ok(received) if received.is_foreign => {
-                let Advert {
-                    source, interval, ..
-                } = received.advert;
+                let advert = received.advert;
+                let until = now + advert.interval.duration() * 4;
                 self.counters.address_list_mismatches += 1;
-                self.counters.foreign_router = Some((source, now + interval.duration() * 4));
-                self.warn(
-                    now,
-                    "it has our VRID but none of our addresses, and is ignored",
-                );
+                self.counters.foreign_router = Some((advert.source, until));
+                let what = "it has our VRID but none of our addresses, and is ignored";
+                self.warn(now, what);
                 AdvertRead::Invalid
             }
             Ok(received) => {
@@ -257,11 +230,8 @@ impl Member {
     }
 
     fn warn(&mut self, now: Instant, what: &str) {
-        if self
-            .counters
-            .warned_at
-            .is_none_or(|at| now - at >= WARNING_INTERVAL)
-        {
+        let warned_at = self.counters.warned_at;
+        if warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) {
             self.counters.warned_at = Some(now);
             tracing::warn!(
                 device = self.plan.device,
@@ -303,7 +273,7 @@ impl Member {
         let mut any = false;
         for _ in 0..ANNOUNCEMENT_BATCH {
             let due = self.announcer.next_due_address(now);
-            let Some(&(vlan, address)) = due.and_then(|place| self.plan.announced.get(place))
+            let Some(&(vlan, address)) = due.and_then(|index| self.plan.announced.get(index))
             else {
                 break;
             };
@@ -318,11 +288,8 @@ impl Member {
     }
 
     fn send(&mut self) -> bool {
-        self.send_on(
-            self.plan
-                .resolved_device
-                .map_or(VlanId::UNTAGGED, |it| it.vlan),
-        )
+        let device = self.plan.resolved_device;
+        self.send_on(device.map_or(VlanId::UNTAGGED, |it| it.vlan))
     }
 
     fn send_on(&mut self, vlan: VlanId) -> bool {
@@ -350,15 +317,10 @@ impl Member {
             to,
             cause: cause.map_or("link", Cause::label),
         };
-        match counters
-            .state_changes
-            .iter_mut()
-            .find(|(known, _)| *known == step)
-        {
+        let changes = &mut counters.state_changes;
+        match changes.iter_mut().find(|(known, _)| *known == step) {
             Some((_, count)) => *count += 1,
-            None => counters
-                .state_changes
-                .extend((step.from != to).then_some((step, 1))),
+            None => changes.extend((step.from != to).then_some((step, 1))),
         }
     }
 
@@ -372,15 +334,14 @@ impl Member {
     }
 
     pub(crate) fn status(&self, router: &VirtualRouter) -> MemberStatus {
+        let counters = &self.counters;
         let (interval, active_router) = match router.state() {
             RouterState::Active { .. } => (router.plan().interval, Some(self.source())),
-            RouterState::Backup { .. } => (
-                router.active_adver_interval(),
-                self.counters.last_advert_source,
-            ),
+            RouterState::Backup { .. } => {
+                (router.active_adver_interval(), counters.last_advert_source)
+            }
             RouterState::Initialize => (router.plan().interval, None),
         };
-        let counters = &self.counters;
         let invalid = Invalid::ALL.iter().zip(counters.invalid);
         MemberStatus {
             giid: self.plan.giid,
@@ -420,14 +381,11 @@ impl Member {
     }
 }
 
-/// The result of one read from a member's advertisement socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AdvertRead {
-    /// A valid advertisement to pass to the state machine.
     Advert(Advert),
     /// An invalid frame, which was counted. More frames may be pending.
     Invalid,
-    /// No frame is pending.
     Empty,
 }
 
@@ -437,11 +395,7 @@ fn announcer(plan: &MemberPlan) -> Announcer {
 
 fn framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
     let mac = plan.mac.unwrap_or_else(|| plan.device_mac());
-    Framer::new(
-        (plan.vrid, mac),
-        plan.source(),
-        plan.addresses.clone(),
-        checksum,
-    )
-    .with_unicast_addresses(plan.local_addresses.clone())
+    let addresses = plan.addresses.clone();
+    Framer::new((plan.vrid, mac), plan.source(), addresses, checksum)
+        .with_unicast_addresses(plan.local_addresses.clone())
 }

@@ -26,7 +26,6 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// then (RFC 5880 §6.8.3).
 const BFD_BRING_UP_SKEW: Duration = Duration::from_secs(3);
 
-/// A change of a tracked neighbour's reachability.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct NeighborChange {
     pub(crate) address: IpAddr,
@@ -58,7 +57,6 @@ struct Neighbor {
     prober: Prober,
     /// The BFD session, which starts once the neighbour's MAC address is resolved.
     bfd: Option<Bfd>,
-    /// The reachability that was last reported.
     reported: NeighborReachability,
 }
 
@@ -84,29 +82,24 @@ impl Neighbors {
         let mut before = std::mem::take(&mut self.tracked);
         let interval = self.interval;
         let neighbor = |plan: &NeighborPlan| {
-            let known = before
-                .iter()
-                .position(|known| known.plan.has_same_target(plan));
-            let known = known.map(|place| before.swap_remove(place));
-            known.map_or_else(
-                || Neighbor::new(plan.clone(), interval, now),
-                |known| known.with_plan(plan),
-            )
+            let known = before.iter().position(|it| it.plan.has_same_target(plan));
+            match known {
+                Some(index) => before.swap_remove(index).with_plan(plan),
+                None => Neighbor::new(plan.clone(), interval, now),
+            }
         };
         self.tracked = plans.iter().map(neighbor).collect();
         for tracked in &mut self.tracked {
-            let beside = plans
-                .iter()
-                .filter(|plan| plan.device == tracked.plan.device);
-            let beside = u32::try_from(beside.count()).unwrap_or(u32::MAX);
+            let on_device = plans.iter().filter(|it| it.device == tracked.plan.device);
+            let count = u32::try_from(on_device.count()).unwrap_or(u32::MAX);
             // The neighbours on one device share the probe rate of a single one, because some switches disable a port
             // that sends too much ARP.
-            let polite = if tracked.plan.probes_host() {
+            let floor = if tracked.plan.probes_host() {
                 PING_INTERVAL
             } else {
                 Duration::ZERO
             };
-            let interval = interval.max(MIN_TRACKING_INTERVAL * beside).max(polite);
+            let interval = interval.max(MIN_TRACKING_INTERVAL * count).max(floor);
             tracked.tracker.set_interval(interval);
         }
         for left in &mut before {
@@ -193,7 +186,6 @@ impl Neighbors {
         deadlines.flatten().min()
     }
 
-    /// The descriptors to poll for input.
     pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.tracked.iter().flat_map(|neighbor| {
             let sockets = neighbor.sockets.iter().flat_map(ProbeSockets::readable);
@@ -234,12 +226,8 @@ impl Neighbor {
     /// The BFD session if it is Up or has failed, in which case it alone determines the reachability.
     fn decisive_bfd(&self) -> Option<&Bfd> {
         let bfd = self.bfd.as_ref();
-        bfd.filter(|bfd| {
-            matches!(
-                bfd.reachability(),
-                BfdReachability::Up | BfdReachability::Down
-            )
-        })
+        let decisive = [BfdReachability::Up, BfdReachability::Down];
+        bfd.filter(|bfd| decisive.contains(&bfd.reachability()))
     }
 
     /// Whether a standby must treat the neighbour as possibly unreachable. That includes a BFD session that has not
@@ -294,31 +282,18 @@ impl Neighbor {
                 None => Hops::One,
                 Some(_) => Hops::Many,
             };
-            self.bfd = Bfd::open(
-                sockets.device,
-                ((sockets.source, self.plan.address), hops),
-                timers,
-                *number,
-                now,
-            )
-            .ok();
+            let path = ((sockets.source, self.plan.address), hops);
+            self.bfd = Bfd::open(sockets.device, path, timers, *number, now).ok();
         }
         let Some(bfd) = &mut self.bfd else { return };
         let before = bfd.reachability();
         bfd.poll(buffer, mac, now);
-        match (before, bfd.reachability()) {
-            (BfdReachability::Up, BfdReachability::Down) => self.tracker.mark_lost(),
+        let after = bfd.reachability();
+        if (before, after) == (BfdReachability::Up, BfdReachability::Down) {
+            self.tracker.mark_lost();
+        } else if after == BfdReachability::Up && self.tracker.next_probe_at() <= now {
             // While BFD is Up, count one reply per probe interval.
-            (_, BfdReachability::Up) if self.tracker.next_probe_at() <= now => {
-                self.tracker.on_reply();
-            }
-            (
-                BfdReachability::Unknown
-                | BfdReachability::AdminDown
-                | BfdReachability::Up
-                | BfdReachability::Down,
-                _,
-            ) => {}
+            self.tracker.on_reply();
         }
     }
 
@@ -355,10 +330,7 @@ impl Neighbor {
             gateway: self.plan.gateway,
             tcp_port: self.plan.tcp_port,
             http_path: self.plan.http_path.clone(),
-            http_status: self
-                .sockets
-                .as_ref()
-                .and_then(|sockets| sockets.http_status),
+            http_status: self.sockets.as_ref().and_then(|it| it.http_status),
             device: self.plan.device.clone(),
             weight: self.plan.weight,
             is_other_router: self.plan.is_other_router,

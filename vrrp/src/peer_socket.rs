@@ -8,6 +8,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
+use crate::plan::LinkPlan;
 use crate::socket::{PRIORITY_CONTROL, receive};
 
 /// DSCP CS6, as routing protocols use it.
@@ -16,7 +17,7 @@ const TOS_CONTROL: u32 = 0xc0;
 /// A socket towards the other end of an HA link. It is connected as soon as there is a route, because only a connected
 /// socket reports port unreachable errors and drops packets from other senders.
 #[derive(Debug)]
-struct PeerSocket {
+pub(crate) struct PeerSocket {
     socket: Socket,
     remote: SockAddr,
     /// The local address, if the socket can be bound only once that address exists.
@@ -27,22 +28,54 @@ struct PeerSocket {
 }
 
 impl PeerSocket {
-    fn open(local: SocketAddr, kind: (Type, Protocol), device: Option<&str>) -> io::Result<Socket> {
-        let (socket_type, protocol) = kind;
-        let socket = Socket::new(Domain::for_address(local), socket_type, Some(protocol))?;
+    /// Opens the UDP socket, and binds it to the local address, which need not be configured yet.
+    pub(crate) fn heartbeats(link: &LinkPlan) -> io::Result<Self> {
+        let peer = Self::open(link, Type::DGRAM, Protocol::UDP)?;
+        if link.local.is_ipv4() {
+            peer.socket.set_freebind_v4(true)?;
+            peer.socket.set_tos_v4(TOS_CONTROL)?;
+        } else {
+            peer.socket.set_freebind_v6(true)?;
+            peer.socket.set_tclass_v6(TOS_CONTROL)?;
+        }
+        peer.socket.bind(&link.local.into())?;
+        Ok(peer)
+    }
+
+    /// Opens the raw ICMP socket.
+    pub(crate) fn echoes(link: &LinkPlan) -> io::Result<Self> {
+        let protocol = match link.local {
+            SocketAddr::V4(_) => Protocol::ICMPV4,
+            SocketAddr::V6(_) => Protocol::ICMPV6,
+        };
+        Ok(Self {
+            remote: without_port(link.remote),
+            unbound: Some(without_port(link.local)),
+            ..Self::open(link, Type::RAW, protocol)?
+        })
+    }
+
+    fn open(link: &LinkPlan, kind: Type, protocol: Protocol) -> io::Result<Self> {
+        let socket = Socket::new(Domain::for_address(link.local), kind, Some(protocol))?;
         socket.set_nonblocking(true)?;
         socket.set_priority(PRIORITY_CONTROL)?;
         // A missing device is bound before the socket connects.
-        if let Some(device) = device
+        if let Some(device) = &link.device
             && let Err(error) = socket.bind_device(Some(device.as_bytes()))
             && error.raw_os_error() != Some(libc::ENODEV)
         {
             return Err(error);
         }
-        Ok(socket)
+        Ok(Self {
+            socket,
+            remote: link.remote.into(),
+            unbound: None,
+            connected: false,
+            device: link.device.clone(),
+        })
     }
 
-    fn send(&mut self, packet: &[u8]) -> io::Result<()> {
+    pub(crate) fn send(&mut self, packet: &[u8]) -> io::Result<()> {
         let sent = self.try_to_send(packet);
         if let (Err(error), Some(device)) = (&sent, &self.device)
             && error.kind() != io::ErrorKind::ConnectionRefused
@@ -68,7 +101,9 @@ impl PeerSocket {
         self.socket.send(packet).map(drop)
     }
 
-    fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
+    /// Fails with `WouldBlock` if no packet is pending or the socket is not connected yet, and with `ConnectionRefused`
+    /// after a port unreachable error from the peer.
+    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.connected {
             receive(self.socket.as_fd(), buffer)
         } else {
@@ -76,97 +111,8 @@ impl PeerSocket {
         }
     }
 
-    fn readable(&self) -> Option<BorrowedFd<'_>> {
+    pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
         self.connected.then(|| self.socket.as_fd())
-    }
-}
-
-/// The UDP socket of an HA link.
-#[derive(Debug)]
-pub(crate) struct HeartbeatPort(PeerSocket);
-
-impl HeartbeatPort {
-    /// Binds to `local`, which need not be configured yet; nothing is sent.
-    pub(crate) fn open(
-        local: SocketAddr,
-        remote: SocketAddr,
-        device: Option<&str>,
-    ) -> io::Result<Self> {
-        let socket = PeerSocket::open(local, (Type::DGRAM, Protocol::UDP), device)?;
-        match local {
-            SocketAddr::V4(_) => {
-                socket.set_freebind_v4(true)?;
-                socket.set_tos_v4(TOS_CONTROL)?;
-            }
-            SocketAddr::V6(_) => {
-                socket.set_freebind_v6(true)?;
-                socket.set_tclass_v6(TOS_CONTROL)?;
-            }
-        }
-        socket.bind(&local.into())?;
-        Ok(Self(PeerSocket {
-            socket,
-            remote: remote.into(),
-            unbound: None,
-            connected: false,
-            device: device.map(str::to_owned),
-        }))
-    }
-
-    /// Sends one heartbeat.
-    pub(crate) fn send(&mut self, datagram: &[u8]) -> io::Result<()> {
-        self.0.send(datagram)
-    }
-
-    /// Reads the next datagram. Fails with `WouldBlock` if there is none or the socket is not connected yet, and with
-    /// `ConnectionRefused` after a port unreachable error from the peer.
-    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.receive(buffer)
-    }
-
-    /// The descriptor to poll; `None` until the socket is connected.
-    pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
-        self.0.readable()
-    }
-}
-
-/// A raw ICMP socket towards the other end of an HA link.
-#[derive(Debug)]
-pub(crate) struct EchoPort(PeerSocket);
-
-impl EchoPort {
-    pub(crate) fn open(
-        local: SocketAddr,
-        remote: SocketAddr,
-        device: Option<&str>,
-    ) -> io::Result<Self> {
-        let protocol = match local {
-            SocketAddr::V4(_) => Protocol::ICMPV4,
-            SocketAddr::V6(_) => Protocol::ICMPV6,
-        };
-        let socket = PeerSocket::open(local, (Type::RAW, protocol), device)?;
-        Ok(Self(PeerSocket {
-            socket,
-            remote: without_port(remote),
-            unbound: Some(without_port(local)),
-            connected: false,
-            device: device.map(str::to_owned),
-        }))
-    }
-
-    /// Sends an echo request from the link's local address to its remote end.
-    pub(crate) fn send(&mut self, message: &[u8]) -> io::Result<()> {
-        self.0.send(message)
-    }
-
-    /// The next ICMP packet of the peer; `WouldBlock` when there is none.
-    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.receive(buffer)
-    }
-
-    /// The descriptor to poll; `None` until the socket is connected.
-    pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
-        self.0.readable()
     }
 }
 

@@ -90,10 +90,8 @@ impl GroupPlan {
         boot: u64,
     ) -> Result<vrrp_machine::GroupPlan, StartError> {
         let members = settings.members.iter();
-        if let Some(member) = members
-            .clone()
-            .find(|it| it.advertises && !it.addresses.fit_an_advert())
-        {
+        let is_invalid = |it: &&MemberPlan| it.advertises && !it.addresses.fit_an_advert();
+        if let Some(member) = members.clone().find(is_invalid) {
             return Err(StartError::Addresses {
                 device: member.device.clone(),
                 vrid: member.vrid,

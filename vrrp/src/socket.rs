@@ -113,7 +113,6 @@ impl FramePort {
         self.sender.send(&tagged).map(drop)
     }
 
-    /// The descriptor to poll for input.
     pub(crate) fn readable(&self) -> BorrowedFd<'_> {
         self.receiver.as_fd()
     }
@@ -227,7 +226,6 @@ impl LinkEvents {
         }
     }
 
-    /// The descriptor to poll for input.
     pub(crate) fn readable(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
@@ -271,7 +269,6 @@ impl LinkProbe {
     }
 }
 
-/// Builds the `ifreq` for an `ioctl` on `device`.
 fn ifreq_for(device: &str) -> io::Result<libc::ifreq> {
     // SAFETY: ifreq is plain data, and all zeroes are a valid one.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };

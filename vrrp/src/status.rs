@@ -187,13 +187,8 @@ impl GroupStatus {
 
     /// How far the peer's clock is ahead, in microseconds, as measured on the HA link with the lowest round-trip time.
     pub fn clock_ahead_us(&self) -> Option<i64> {
-        let measured = self
-            .links
-            .iter()
-            .filter(|link| link.clock_ahead_us.is_some());
-        measured
-            .min_by_key(|link| (!link.up, link.rtt))?
-            .clock_ahead_us
+        let measured = self.links.iter().filter(|it| it.clock_ahead_us.is_some());
+        measured.min_by_key(|it| (!it.up, it.rtt))?.clock_ahead_us
     }
 
     /// The time in which liveness probes or BFD detect a failure of the active node, if either works on every link.
@@ -210,26 +205,18 @@ impl GroupStatus {
         let on = |member: &MemberStatus| {
             let mut others = self.neighbors.iter().filter(|it| it.is_other_router);
             let other = others.find(|it| it.device == member.device)?;
-            other
-                .bfd
-                .filter(|bfd| bfd.state == types::bfd::State::Up)?
-                .detection_time
+            let bfd = other.bfd.filter(|it| it.state == types::bfd::State::Up)?;
+            bfd.detection_time
         };
-        let times: Option<Vec<_>> = self
-            .members
-            .iter()
-            .filter(|it| it.advertises)
-            .map(on)
-            .collect();
+        let advertising = self.members.iter().filter(|it| it.advertises);
+        let times: Option<Vec<_>> = advertising.map(on).collect();
         times?.into_iter().max()
     }
 
     /// The network-interfaces of the group, each once.
     pub fn interfaces(&self) -> impl Iterator<Item = Giid> {
-        let devices = self
-            .members
-            .chunk_by(|a, b| a.giid == b.giid)
-            .filter_map(<[_]>::first);
+        let chunks = self.members.chunk_by(|a, b| a.giid == b.giid);
+        let devices = chunks.filter_map(<[_]>::first);
         devices.flat_map(|it| it.interfaces.iter().copied())
     }
 
@@ -361,7 +348,7 @@ pub struct MemberStateChange {
     pub from: StateName,
     /// The new state.
     pub to: StateName,
-    /// The [label](vrrp_machine::Cause::word) of the cause of the group's transition, or `link` if only this virtual
+    /// The [label](vrrp_machine::Cause::label) of the cause of the group's transition, or `link` if only this virtual
     /// router changed.
     pub cause: &'static str,
 }

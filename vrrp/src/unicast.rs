@@ -52,27 +52,19 @@ impl UnicastPeers {
         buffer: &mut [u8],
         now: Instant,
     ) {
-        for (
-            PeerPort {
-                address,
-                reply_socket,
-            },
-            known,
-        ) in &mut self.0
-        {
-            let Some(port) = reply_socket else { continue };
+        for (peer, known) in &mut self.0 {
+            let Some(port) = &peer.reply_socket else {
+                continue;
+            };
+            let address = peer.address;
             port.for_each_frame(buffer, |frame| {
-                known.record_reply(presence::neighbor_reply(frame, *address), now);
+                known.record_reply(presence::neighbor_reply(frame, address), now);
             });
             let mut frame = Vec::new();
             if known.take_due_request(now)
-                && let Some(source) = own.iter().min_by_key(|own| bits(**own) ^ bits(*address))
-                && presence::neighbor_request(
-                    &mut frame,
-                    (mac, *source),
-                    (known.confirmed_mac(), *address),
-                )
-                .is_ok()
+                && let Some(source) = own.iter().min_by_key(|own| bits(**own) ^ bits(address))
+                && let target = (known.confirmed_mac(), address)
+                && presence::neighbor_request(&mut frame, (mac, *source), target).is_ok()
             {
                 // A failed send counts as an unanswered request.
                 let _unsent = port.send(&frame);

@@ -43,7 +43,12 @@ impl Fib {
     /// whether they are complete. `rotation` selects where the comparison starts, so that flapping routes cannot starve
     /// others.
     pub fn delta_to(&self, wanted: &Self, limit: usize, rotation: u8) -> (Delta, bool) {
-        let mut writer = DeltaBuilder::new(limit, rotation);
+        let mut writer = DeltaBuilder {
+            delta: Delta::default(),
+            numbers: BTreeMap::new(),
+            budget: limit,
+            rotation: rotation.into(),
+        };
         let mut roots = [(&self.v4, &wanted.v4), (&self.v6, &wanted.v6)]
             .into_iter()
             .zip(NodePath::ROOTS)
@@ -86,15 +91,6 @@ struct DeltaBuilder<'a> {
 }
 
 impl<'a> DeltaBuilder<'a> {
-    fn new(budget: usize, rotation: u8) -> Self {
-        Self {
-            delta: Delta::default(),
-            numbers: BTreeMap::new(),
-            budget,
-            rotation: rotation.into(),
-        }
-    }
-
     /// Appends the differences between two subtrees. Returns `false` if the budget ran out.
     fn compare(&mut self, node_path: NodePath, known: &Node, wanted: &'a Node) -> bool {
         if known.checksum == wanted.checksum {
@@ -107,18 +103,15 @@ impl<'a> DeltaBuilder<'a> {
                 return false;
             }
         }
-        let (bytes, rotation) = (
-            known.children.union_positions(&wanted.children),
-            self.rotation,
-        );
+        let bytes = known.children.union_positions(&wanted.children);
+        let rotation = self.rotation;
         let first = bytes.clone().filter(|byte| *byte >= rotation);
-        first
-            .chain(bytes.filter(|byte| *byte < rotation))
-            .all(|byte| {
-                let known = known.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
-                let wanted = wanted.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
-                self.compare(node_path.child(byte), known, wanted)
-            })
+        let rest = bytes.filter(|byte| *byte < rotation);
+        first.chain(rest).all(|byte| {
+            let known = known.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
+            let wanted = wanted.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
+            self.compare(node_path.child(byte), known, wanted)
+        })
     }
 
     fn write(&mut self, prefix: IpNet, path: Option<&'a Arc<Path>>) -> bool {

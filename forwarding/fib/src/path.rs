@@ -115,10 +115,8 @@ impl Path {
         }
         let mut fingerprint = mix((origin as u64) << 8 | u64::from(distance));
         for hop in target.hops() {
-            fingerprint = hash_combine(
-                hash_combine(fingerprint, hop.identity()),
-                u64::from(hop.weight),
-            );
+            fingerprint = hash_combine(fingerprint, hop.identity());
+            fingerprint = hash_combine(fingerprint, u64::from(hop.weight));
         }
         Self {
             fingerprint,

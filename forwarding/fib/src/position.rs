@@ -34,12 +34,9 @@ impl NodePath {
             IpAddr::V6(ip) => node_path.bytes = ip.octets(),
         }
         node_path.depth = prefix.prefix_len().saturating_sub(1) / 8;
-        let last = node_path.bytes.get(usize::from(node_path.depth));
+        let last = node_path.bytes.get(usize::from(node_path.depth)).copied();
         let bits = prefix.prefix_len() - node_path.depth * 8;
-        (
-            node_path,
-            slot(last.copied().unwrap_or_default(), bits.into()),
-        )
+        (node_path, slot(last.unwrap_or_default(), bits.into()))
     }
 
     /// The child index taken at each node from the root.
@@ -47,7 +44,6 @@ impl NodePath {
         self.bytes.get(..self.depth.into()).unwrap_or_default()
     }
 
-    /// The path of the child node at `byte`.
     pub(crate) fn child(mut self, byte: usize) -> Self {
         if let Some(next) = self.bytes.get_mut(usize::from(self.depth)) {
             [*next, ..] = byte.to_le_bytes();

@@ -48,10 +48,8 @@ impl Fib {
 
     /// The most specific route for `destination` in the union of this table and `other`.
     pub fn lookup_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<Route<'a>> {
-        Some(Route::of(
-            destination,
-            self.longest_with(other, &destination)?,
-        ))
+        let longest = self.longest_with(other, &destination)?;
+        Some(Route::of(destination, longest))
     }
 
     /// Like `lookup_with`, but returns only the path, which is all that forwarding needs.
@@ -72,10 +70,8 @@ impl Fib {
     fn longest_with<'a>(&'a self, other: &'a Self, destination: &IpAddr) -> Option<Match<'a>> {
         match (self.longest(destination), other.longest(destination)) {
             (Some(one), Some(other)) => {
-                let order = other
-                    .0
-                    .cmp(&one.0)
-                    .then_with(|| one.1.rank().cmp(&other.1.rank()));
+                let by_length = other.0.cmp(&one.0);
+                let order = by_length.then_with(|| one.1.rank().cmp(&other.1.rank()));
                 Some(if order.is_le() { one } else { other })
             }
             (one, other) => other.or(one),

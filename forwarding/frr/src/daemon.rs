@@ -47,11 +47,9 @@ impl Daemon {
     pub fn needed_for(protocols: &Protocols) -> impl Iterator<Item = Self> {
         let bgp = protocols.bgp.iter().map(|_| Self::Bgp);
         let ospf = protocols.ospf.iter().map(|ospf| Self::of(ospf.version));
-        [Self::Zebra, Self::Static]
-            .into_iter()
-            .chain(bgp)
-            .chain(ospf)
-            .chain(protocols.pim.iter().map(|_| Self::Pim))
+        let pim = protocols.pim.iter().map(|_| Self::Pim);
+        let always = [Self::Zebra, Self::Static].into_iter();
+        always.chain(bgp).chain(ospf).chain(pim)
     }
 
     pub(crate) const fn of(version: OspfVersion) -> Self {
@@ -136,21 +134,16 @@ pub(crate) fn command(
     } else {
         PRIVATE_DIR
     };
-    let (configuration, pid) = (
-        format!("{directory}/{daemon}.conf"),
-        format!("{PRIVATE_DIR}/{daemon}.pid"),
-    );
+    let configuration = format!("{directory}/{daemon}.conf");
+    let pid = format!("{PRIVATE_DIR}/{daemon}.pid");
     // Remove the files first: another daemon may have created a symbolic link here, and the previous process may still
     // hold its lock.
     for file in [&configuration, &pid] {
         let _may_be_absent = std::fs::remove_file(file);
     }
     let mut options = std::fs::File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o640)
-        .open(&configuration)?;
+    options.write(true).create_new(true).mode(0o640);
+    let mut file = options.open(&configuration)?;
     fchown(&file, None, Some(group))?;
     file.write_all(text.as_bytes())?;
     if daemon == Daemon::Mgmt {

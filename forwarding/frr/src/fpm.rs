@@ -33,11 +33,9 @@ impl FpmServer {
             listener.set_nonblocking(true)?;
             TcpListener::from_std(listener)
         };
+        let listener = namespace.run(listen).await;
         Ok(Self {
-            listener: namespace
-                .run(listen)
-                .await
-                .map_err(during("listen for zebra"))?,
+            listener: listener.map_err(during("listen for zebra"))?,
             connection: None,
         })
     }
@@ -49,12 +47,8 @@ impl FpmServer {
 
     /// Waits for the next event. Cancel safe: bytes stay in the buffer until they are returned as messages.
     pub(crate) async fn next(&mut self) -> FpmEvent {
-        let Self {
-            listener,
-            connection,
-        } = self;
         let receive = async {
-            match connection {
+            match &mut self.connection {
                 Some((stream, buffer)) => read_frames(stream, buffer).await,
                 None => std::future::pending().await,
             }
@@ -62,7 +56,7 @@ impl FpmServer {
         // Cancel safe: both branches are.
         let event = tokio::select! {
             event = receive => event,
-            Ok((stream, _)) = listener.accept() => {
+            Ok((stream, _)) = self.listener.accept() => {
                 self.connection = Some((stream, Vec::with_capacity(READ_BUFFER_BYTES)));
                 return FpmEvent::Connected;
             }

@@ -34,11 +34,8 @@ impl Announcer {
     /// Must run in FRR's namespace.
     pub(crate) fn open(link: RestartLink) -> io::Result<Self> {
         let (source, giid) = (SocketAddr::new(link.source, 0), link.interface.giid);
-        let socket = Socket::new(
-            Domain::for_address(source),
-            Type::RAW,
-            Some(i32::from(Protocol::OSPF.0).into()),
-        )?;
+        let protocol = i32::from(Protocol::OSPF.0).into();
+        let socket = Socket::new(Domain::for_address(source), Type::RAW, Some(protocol))?;
         socket.set_nonblocking(true)?;
         socket.bind_device(Some(device(giid).as_bytes()))?;
         let group = match link.source {
@@ -77,9 +74,8 @@ impl Announcer {
         let group = SockAddr::from(SocketAddr::new(self.group, 0));
         let (mut is_acknowledged, mut lead_s) = (false, 0);
         for attempt in 1..=MAX_ATTEMPTS {
-            let _retried = self
-                .socket
-                .send_to(&self.packet(&lsa, unix_s.saturating_add(lead_s)), &group);
+            let packet = self.packet(&lsa, unix_s.saturating_add(lead_s));
+            let _retried = self.socket.send_to(&packet, &group);
             clock.wait_until(Some(clock.now() + INTERVAL)).await;
             is_acknowledged |= self.receive(&lsa);
             if !is_acknowledged {
@@ -97,13 +93,9 @@ impl Announcer {
         match &self.link.interface.authentication {
             OspfAuthentication::None => {
                 let mut packet = lsa.update(Authentication::None);
-                if self.group.is_ipv6()
-                    && let Some(sum) = wire::checksum::transport(
-                        self.link.source,
-                        self.group,
-                        Protocol::OSPF,
-                        &packet,
-                    )
+                let (src, dst) = (self.link.source, self.group);
+                if dst.is_ipv6()
+                    && let Some(sum) = wire::checksum::transport(src, dst, Protocol::OSPF, &packet)
                 {
                     packet.splice(12..14, sum.to_be_bytes());
                 }
@@ -134,10 +126,8 @@ impl Announcer {
             } else {
                 0
             };
-            if buffer
-                .get(start..len)
-                .is_some_and(|it| lsa.is_acknowledged_by(it) && self.is_authentic(it))
-            {
+            let packet = buffer.get(start..len);
+            if packet.is_some_and(|it| lsa.is_acknowledged_by(it) && self.is_authentic(it)) {
                 return true;
             }
         }
@@ -158,11 +148,8 @@ impl Announcer {
 
 /// RFC 2328 §D.4.3.
 fn digest(packet: &[u8], key: &str) -> [u8; 16] {
-    Md5::new()
-        .chain_update(packet)
-        .chain_update(padded::<16>(key))
-        .finalize()
-        .into()
+    let md5 = Md5::new().chain_update(packet);
+    md5.chain_update(padded::<16>(key)).finalize().into()
 }
 
 fn padded<const N: usize>(secret: &str) -> [u8; N] {

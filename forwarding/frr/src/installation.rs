@@ -29,9 +29,8 @@ impl Version {
 
     /// Reads the output of `zebra --version`.
     fn parse(output: &str) -> Option<Self> {
-        let mut numbers = output
-            .strip_prefix("zebra version ")?
-            .split(|c: char| !c.is_ascii_digit());
+        let version = output.strip_prefix("zebra version ")?;
+        let mut numbers = version.split(|c: char| !c.is_ascii_digit());
         Some(Self {
             major: numbers.next()?.parse().ok()?,
             minor: numbers.next()?.parse().ok()?,

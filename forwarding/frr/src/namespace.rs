@@ -14,7 +14,6 @@ pub const THREAD: &str = "frr-namespace";
 pub(crate) const SOCKET_DIR: &str = "/run/frr";
 /// A tmpfs that only this namespace can see, because configuration files contain passwords.
 pub(crate) const PRIVATE_DIR: &str = "/run";
-/// FRR's configuration directory.
 pub(crate) const CONFIG_DIR: &str = "/etc/frr";
 /// Where FRR 10 keeps OSPF state and its database.
 pub(crate) const STATE_DIR: &str = "/var/lib/frr";
@@ -54,12 +53,9 @@ fn mount_private_dirs(home: &Path) -> io::Result<()> {
 fn choose_user() -> io::Result<DaemonUser> {
     std::fs::set_permissions(SOCKET_DIR, PermissionsExt::from_mode(0o700))?;
     if let (Ok(Some(user)), Ok(Some(group))) = (User::from_name("frr"), Group::from_name("frr")) {
-        match chown(
-            SOCKET_DIR,
-            Some(user.uid.as_raw()),
-            Some(group.gid.as_raw()),
-        ) {
-            Ok(()) => return Ok(("frr", group.gid.as_raw())),
+        let (owner, group) = (user.uid.as_raw(), group.gid.as_raw());
+        match chown(SOCKET_DIR, Some(owner), Some(group)) {
+            Ok(()) => return Ok(("frr", group)),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
             Err(error) => return Err(error),
         }

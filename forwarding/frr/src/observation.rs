@@ -12,7 +12,7 @@ use serde_json::Value;
 use types::Giid;
 
 use crate::daemon::Daemon;
-use crate::plan::Plan;
+use crate::plan::{Plan, giid_of};
 use crate::vty::{Vty, VtyError};
 
 /// A neighbour without graceful restart need not send End-of-RIB. Its initial update is assumed complete once the
@@ -101,20 +101,13 @@ impl Observation {
                 continue;
             }
             let pending = pending.unwrap_or_else(|_| vec![daemon.to_string()]);
-            awaited.extend(
-                pending
-                    .into_iter()
-                    .map(|description| (daemon.origin(), description)),
-            );
+            awaited.extend(pending.into_iter().map(|it| (daemon.origin(), it)));
         }
         let mut progress = Vec::new();
         for &origin in converging {
-            let waiting_for = awaited
-                .iter()
-                .filter(|(of, _)| of.is_none_or(|of| of == origin));
-            let mut waiting_for: Vec<_> = waiting_for
-                .map(|(_, description)| description.clone())
-                .collect();
+            let applies = |of: Option<Origin>| of.is_none_or(|of| of == origin);
+            let relevant = awaited.iter().filter(|(of, _)| applies(*of));
+            let mut waiting_for: Vec<_> = relevant.map(|(_, it)| it.clone()).collect();
             if origin == Origin::Ospf && waiting_for.is_empty() {
                 waiting_for = unfinished_restarts(home, plan).await;
             }
@@ -155,21 +148,19 @@ impl Observation {
             }
         };
         let found = parse_adjacencies(version, &vty.show(command).await?);
-        let expected = plan
-            .adjacent
-            .iter()
-            .filter(|((waiting_for, _), _)| *waiting_for == version);
+        let expected = plan.adjacent.iter().filter(|((of, _), _)| *of == version);
         let awaited = expected.filter_map(|((_, interface), name)| {
             let there = found.iter().filter(|it| it.interface == *interface);
             let is_full = |it: &OspfAdjacency| it.state == "Full";
             // The adjacency between two non-designated routers stays in 2-Way.
             let is_done =
                 |it: &OspfAdjacency| is_full(it) || ["2-Way", "Twoway"].contains(&&*it.state);
-            if !there.clone().any(is_full) {
+            let has_full = there.clone().any(is_full);
+            if !has_full {
                 let description = format!("{daemon} has no full adjacency on {name}");
                 self.absent.push((Origin::Ospf, description));
             }
-            let is_converged = there.clone().any(is_full) && there.clone().all(is_done);
+            let is_converged = has_full && there.clone().all(is_done);
             (!is_converged).then(|| format!("a full adjacency of {daemon} on {name}"))
         });
         let awaited = awaited.collect();
@@ -183,17 +174,11 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
     let text = |name| value.get(name).and_then(Value::as_str).map(str::to_owned);
     let families = || value.get("addressFamilyInfo").into_iter().flat_map(members);
     let sum = |name| {
-        families()
-            .filter_map(|(_, it)| it.get(name)?.as_u64())
-            .sum()
+        let counts = families().filter_map(|(_, it)| it.get(name)?.as_u64());
+        counts.sum()
     };
-    let of_restart = |family: &String, pointer: &str| {
-        value.pointer(&format!("/gracefulRestartInfo/{family}/{pointer}"))
-    };
-    let has_marked = |field: &str| {
-        let marked = value.pointer(&format!("/gracefulRestartInfo/{field}"));
-        marked.is_some_and(|marked| members(marked).next().is_some())
-    };
+    let of_restart = |path: &str| value.pointer(&format!("/gracefulRestartInfo/{path}"));
+    let end_of_rib = of_restart("endOfRibRecv");
     let is_shut_down = value.get("adminShutDown").is_some();
     let state = text("bgpState")?;
     let up_for = value.get("bgpTimerUpMsec").and_then(Value::as_u64);
@@ -212,11 +197,12 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
         accepted: sum("acceptedPrefixCounter"),
         sent: sum("sentPrefixCounter"),
         has_graceful_restart: offer.is_some_and(|offer| offer == "advertisedAndReceived"),
-        has_sent_end_of_rib: has_marked("endOfRibRecv"),
+        has_sent_end_of_rib: end_of_rib.is_some_and(|it| members(it).next().is_some()),
         last_reset: text("lastResetDueTo"),
     };
     let deferral = "timers/selectionDeferralTimerRemaining";
-    let defers = families().any(|(family, _)| of_restart(family, deferral).is_some());
+    let defers =
+        families().any(|(family, _)| of_restart(&format!("{family}/{deferral}")).is_some());
     let awaited = match session.up_for {
         None => (!is_shut_down).then(|| format!("a session with {address}")),
         Some(_) if !session.is_converged() => Some(format!("End-of-RIB from {address}")),
@@ -236,11 +222,10 @@ fn parse_adjacencies(version: OspfVersion, reply: &Value) -> Vec<OspfAdjacency> 
             let text = names.iter().find_map(|name| value.get(name))?.as_str()?;
             text.split([':', '/']).next()
         };
-        let number = word(["ifaceName", "interfaceName"])?.strip_prefix('g')?;
         Some(OspfAdjacency {
             version,
             router_id: id?.to_owned(),
-            interface: Giid(number.parse().ok()?),
+            interface: giid_of(word(["ifaceName", "interfaceName"])?)?,
             state: word(["nbrState", "state"])?.to_owned(),
         })
     };
@@ -270,19 +255,12 @@ async fn unfinished_restarts(home: &Path, plan: &Plan) -> Vec<String> {
 fn has_grace_lsa(database: &Value) -> bool {
     const MAX_AGE: u64 = 3_600;
     let is_live = |(field, kind, age): (&str, &str, &str)| {
-        database.get(field).is_some_and(|it| it == kind)
-            && database
-                .get(age)
-                .and_then(Value::as_u64)
-                .is_some_and(|it| it < MAX_AGE)
+        let age = database.get(age).and_then(Value::as_u64);
+        database.get(field).is_some_and(|it| it == kind) && age.is_some_and(|it| it < MAX_AGE)
     };
-    [("opaqueType", "Grace-LSA", "lsaAge"), ("type", "GR", "age")]
-        .into_iter()
-        .any(is_live)
-        || members(database)
-            .map(|(_, it)| it)
-            .chain(items(database))
-            .any(has_grace_lsa)
+    let layouts = [("opaqueType", "Grace-LSA", "lsaAge"), ("type", "GR", "age")];
+    let mut children = members(database).map(|(_, it)| it).chain(items(database));
+    layouts.into_iter().any(is_live) || children.any(has_grace_lsa)
 }
 
 /// How many routes of `origin` zebra has installed.
@@ -302,7 +280,7 @@ async fn installed_route_count(home: &Path, origin: Origin) -> Result<usize, Vty
     Ok(usize::try_from(routes).unwrap_or(usize::MAX))
 }
 
-fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(crate) fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 

@@ -50,13 +50,10 @@ impl Restart {
             restart.period_s = link.period_s;
             match namespace.run(move || Announcer::open(link)).await {
                 Ok(announcer) => {
-                    restart.links.insert(
-                        source,
-                        clock.now() + Duration::from_secs(restart.period_s.into()),
-                    );
-                    restart
-                        .announcements
-                        .spawn(async move { (source, announcer.run(clock).await) });
+                    let end = clock.now() + Duration::from_secs(restart.period_s.into());
+                    restart.links.insert(source, end);
+                    let announce = async move { (source, announcer.run(clock).await) };
+                    restart.announcements.spawn(announce);
                 }
                 Err(error) => {
                     tracing::warn!(%error, giid = %source.0, "cannot announce the OSPF restart");
@@ -73,10 +70,8 @@ impl Restart {
 
     /// The links on which the daemon must hear a neighbour before it sends a Hello.
     pub(crate) fn links(&self, now: Instant) -> impl Iterator<Item = Source> {
-        self.links
-            .iter()
-            .filter(move |(_, until)| now < **until)
-            .map(|(source, _)| *source)
+        let current = self.links.iter().filter(move |(_, until)| now < **until);
+        current.map(|(source, _)| *source)
     }
 
     /// Writes the daemon's state file once all announcements have ended. Returns whether the daemon may start.

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use multicast::{Channel, PimRoute, PimState};
 use serde_json::Value;
-use types::Giid;
 
 use crate::daemon::Daemon;
+use crate::observation::members;
+use crate::plan::giid_of;
 use crate::vty::Vty;
 
 /// Bounds the table and the snapshots for the other node.
@@ -27,7 +28,7 @@ fn parse(routes: &Value, neighbors: &Value) -> PimState {
     // At the limit, routes without receivers are left out first.
     routes.sort_by_key(|(_, it)| it.egress.is_empty());
     let neighbors = nested(neighbors)
-        .filter_map(|(device, address, _)| Some((interface(device)?, address.parse().ok()?)));
+        .filter_map(|(device, address, _)| Some((giid_of(device)?, address.parse().ok()?)));
     PimState {
         routes: routes.into_iter().take(MAX_ROUTES).collect(),
         neighbors: neighbors.take(MAX_NEIGHBORS).collect(),
@@ -40,48 +41,27 @@ fn route((group, source, entry): (&str, &str, &Value)) -> Option<(Channel, PimRo
     } else {
         Some(source.parse().ok()?)
     };
-    let devices = || {
-        entry
-            .get("oil")
-            .into_iter()
-            .flat_map(members)
-            .map(|(device, _)| device)
-    };
+    let outgoing = || entry.get("oil").into_iter().flat_map(members);
+    let devices = || outgoing().map(|(device, _)| device.as_str());
     let route = PimRoute {
-        ingress: interface(entry.get("iif")?.as_str()?)?,
-        egress: devices().filter_map(interface).collect(),
+        ingress: giid_of(entry.get("iif")?.as_str()?)?,
+        egress: devices().filter_map(giid_of).collect(),
         // A (*,G) route lists the device only to discover sources.
         is_registering: source.is_some() && devices().any(|it| it == REGISTER_DEVICE),
     };
-    Some((
-        Channel {
-            group: group.parse().ok()?,
-            source,
-        },
-        route,
-    ))
-}
-
-fn interface(device: &str) -> Option<Giid> {
-    device.strip_prefix('g')?.parse().ok().map(Giid)
-}
-
-fn members(object: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    object
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| (key.as_str(), value))
+    let group = group.parse().ok()?;
+    Some((Channel { group, source }, route))
 }
 
 fn nested(object: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
     members(object)
-        .flat_map(|(outer, it)| members(it).map(move |(inner, value)| (outer, inner, value)))
+        .flat_map(|(outer, it)| members(it).map(move |(inner, value)| (&**outer, &**inner, value)))
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use types::Giid;
 
     use super::*;
 

@@ -64,37 +64,30 @@ pub struct Plan {
 impl Plan {
     /// Generates the plan from `inputs`.
     pub fn new(inputs: PlanInputs<'_>) -> Self {
-        let mut plan = Self {
-            configs: essential_daemons(inputs),
-            adjacent: inputs
-                .adjacent()
-                .map(|(version, giid)| ((version, giid), inputs.name(giid)))
-                .collect(),
-            restart_links: inputs
-                .protocols
-                .ospf
-                .iter()
-                .map(|it| (Daemon::of(it.version), ospf::restart_links(inputs, it)))
-                .collect(),
-            loopbacks: inputs.protocols.loopbacks.iter().copied().collect(),
-        };
-        if let Some(config) = &inputs.protocols.bgp {
-            plan.configs
-                .insert(Daemon::Bgp, bgp::bgpd_config(inputs, config));
-            plan.configs
-                .extend(bgp::bfdd_config(inputs).map(|text| (Daemon::Bfd, text)));
+        let protocols = inputs.protocols;
+        let mut configs = essential_daemons(inputs);
+        if let Some(config) = &protocols.bgp {
+            configs.insert(Daemon::Bgp, bgp::bgpd_config(inputs, config));
+            configs.extend(bgp::bfdd_config(inputs).map(|text| (Daemon::Bfd, text)));
         }
-        if let Some(config) = &inputs.protocols.pim {
-            plan.configs.insert(Daemon::Pim, pim::text(inputs, config));
+        if let Some(config) = &protocols.pim {
+            configs.insert(Daemon::Pim, pim::text(inputs, config));
         }
-        for config in &inputs.protocols.ospf {
-            let text = ospf::ospf_config(inputs, config);
-            plan.configs.insert(Daemon::of(config.version), text);
+        let mut restart_links = BTreeMap::new();
+        for config in &protocols.ospf {
+            let daemon = Daemon::of(config.version);
+            configs.insert(daemon, ospf::ospf_config(inputs, config));
+            restart_links.insert(daemon, ospf::restart_links(inputs, config));
         }
-        plan
+        let named = |(version, giid)| ((version, giid), inputs.name(giid));
+        Self {
+            configs,
+            adjacent: inputs.adjacent().map(named).collect(),
+            restart_links,
+            loopbacks: protocols.loopbacks.iter().copied().collect(),
+        }
     }
 
-    /// The daemons that the plan requires.
     pub(crate) fn daemons(&self) -> impl Iterator<Item = Daemon> {
         self.configs.keys().copied()
     }
@@ -125,18 +118,11 @@ impl<'a> PlanInputs<'a> {
     }
 
     fn has_interface(self, giid: Giid) -> bool {
-        self.interfaces
-            .iter()
-            .any(|interface| interface.giid == giid)
+        self.interfaces.iter().any(|it| it.giid == giid)
     }
 
     fn interface_towards(self, neighbor: IpAddr) -> Option<&'a PuntInterface> {
-        let is_near = |interface: &&PuntInterface| {
-            interface
-                .addresses
-                .iter()
-                .any(|net| net.contains(&neighbor))
-        };
+        let is_near = |it: &&PuntInterface| it.addresses.iter().any(|net| net.contains(&neighbor));
         self.interfaces.iter().find(is_near)
     }
 }
@@ -175,6 +161,11 @@ pub(crate) fn device(giid: Giid) -> String {
     format!("g{}", giid.0)
 }
 
+/// The inverse of [`device`].
+pub(crate) fn giid_of(device: &str) -> Option<Giid> {
+    device.strip_prefix('g')?.parse().ok().map(Giid)
+}
+
 /// The index of FRR's device for an interface. OSPFv3 uses it as the interface ID, which must survive a takeover (RFC
 /// 5187).
 pub(crate) fn ifindex(giid: Giid) -> u32 {
@@ -195,11 +186,10 @@ fn static_routes(routes: &[StaticRoute]) -> Vec<Stanza> {
 
 fn static_route(route: &StaticRoute) -> String {
     let target = match route.target {
-        StaticTarget::Gateway { gateway, via: None } => gateway.to_string(),
-        StaticTarget::Gateway {
-            gateway,
-            via: Some(via),
-        } => format!("{gateway} {}", device(via)),
+        StaticTarget::Gateway { gateway, via } => match via {
+            Some(via) => format!("{gateway} {}", device(via)),
+            None => gateway.to_string(),
+        },
         StaticTarget::OnLink(via) => device(via),
         StaticTarget::Blackhole => "blackhole".to_owned(),
     };
@@ -218,7 +208,7 @@ const fn source_name(source: RouteSource, is_v6: bool) -> &'static str {
     }
 }
 
-/// The keyword (`ip_keyword` or `ipv6`) that starts commands for this address family.
+/// The keyword (`ip` or `ipv6`) that starts commands for this address family.
 const fn ip_keyword(family: IpAddr) -> &'static str {
     match family {
         IpAddr::V4(_) => "ip",

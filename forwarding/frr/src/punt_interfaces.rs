@@ -27,7 +27,6 @@ pub struct VethPair {
     pub data_plane_ifindex: u32,
 }
 
-/// The punt interfaces in FRR's namespace.
 pub(crate) struct PuntInterfaces {
     pub(crate) pairs: Vec<VethPair>,
     loopbacks: BTreeSet<IpAddr>,
@@ -81,32 +80,24 @@ impl PuntInterfaces {
             set.map_err(io::Error::other)?;
         }
         for address in &interface.addresses {
-            let request =
-                self.netlink
-                    .address()
-                    .add(frr_ifindex, address.addr(), address.prefix_len());
+            let (ip, len) = (address.addr(), address.prefix_len());
+            let request = self.netlink.address().add(frr_ifindex, ip, len);
             request.execute().await.map_err(io::Error::other)?;
         }
-        let giid = interface.giid;
         Ok(VethPair {
-            giid,
+            giid: interface.giid,
             frr_ifindex,
             data_plane_ifindex,
         })
     }
 
-    /// Sets the loopback device's addresses to `wanted`.
     pub(crate) async fn set_loopbacks(&mut self, wanted: &BTreeSet<IpAddr>) {
         for &address in self.loopbacks.symmetric_difference(wanted) {
-            let (addresses, len) = (
-                self.netlink.address(),
-                ipnet::IpNet::from(address).prefix_len(),
-            );
+            let addresses = self.netlink.address();
+            let len = ipnet::IpNet::from(address).prefix_len();
             let result = if wanted.contains(&address) {
-                addresses
-                    .add(LOOPBACK_IFINDEX, address, len)
-                    .execute()
-                    .await
+                let request = addresses.add(LOOPBACK_IFINDEX, address, len);
+                request.execute().await
             } else {
                 let message = match address {
                     IpAddr::V4(ip) => AddressMessageBuilder::<Ipv4Addr>::new()

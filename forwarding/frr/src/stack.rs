@@ -76,7 +76,6 @@ pub struct Stack {
     observing: JoinSet<(Observation, Vec<(Origin, Progress)>)>,
     observe_at: Instant,
     observation: Observation,
-    /// Events to be sent to the RIB.
     events: Vec<Event>,
 }
 
@@ -155,31 +154,24 @@ impl Stack {
 
     /// When the next start, change or poll is due. Unfinished work waits at least until `retry_at`.
     fn deadline(&self, desired: &DesiredState, retry_at: Instant) -> Option<Instant> {
-        let daemons = self
-            .daemons
-            .iter()
-            .filter_map(|(daemon, it)| match it.start_at() {
-                Some(at) => desired.may_start.then_some(at.max(retry_at)),
-                None => (self.configs.get(daemon) != desired.plan.configs.get(daemon))
-                    .then_some(retry_at),
-            });
+        let is_outdated =
+            |daemon: &Daemon| self.configs.get(daemon) != desired.plan.configs.get(daemon);
+        let daemons = self.daemons.iter();
+        let daemons = daemons.filter_map(|(daemon, it)| match it.start_at() {
+            Some(at) => desired.may_start.then_some(at.max(retry_at)),
+            None => is_outdated(daemon).then_some(retry_at),
+        });
         let links = (desired.down != self.down).then_some(retry_at);
         let may_poll = self.observing.is_empty() && !desired.plan.configs.is_empty();
-        daemons
-            .chain(links)
-            .chain(may_poll.then_some(self.observe_at))
-            .min()
+        let poll = may_poll.then_some(self.observe_at);
+        daemons.chain(links).chain(poll).min()
     }
 
     fn on_fpm_event(&mut self, fpm_event: FpmEvent) {
         let event = match fpm_event {
             FpmEvent::Connected => {
-                let devices = self
-                    .punt_interfaces
-                    .pairs
-                    .iter()
-                    .map(|ends| (ends.frr_ifindex, ends.giid));
-                Event::Connected(devices.collect())
+                let pairs = self.punt_interfaces.pairs.iter();
+                Event::Connected(pairs.map(|it| (it.frr_ifindex, it.giid)).collect())
             }
             FpmEvent::Messages(messages) => {
                 // Zebra withdraws the routes of a daemon that has exited. The RIB must learn of the exit first.
@@ -211,10 +203,9 @@ impl Stack {
             }
         }
         self.observation = observation;
-        let events = progress
-            .into_iter()
-            .map(|(origin, it)| Event::Observed(origin, it));
-        self.events.extend(events);
+        for (origin, progress) in progress {
+            self.events.push(Event::Observed(origin, progress));
+        }
     }
 
     /// Handles the daemons that have exited, and returns whether there were any.
@@ -245,19 +236,14 @@ impl Stack {
     async fn reconcile(&mut self, desired: Arc<DesiredState>) {
         self.reap_exited();
         let is_wanted = |daemon: &Daemon| desired.plan.configs.contains_key(daemon);
-        let unwanted: Vec<_> = self
-            .daemons
-            .keys()
-            .copied()
-            .filter(|it| !is_wanted(it))
-            .collect();
+        let current = self.daemons.keys().copied();
+        let unwanted: Vec<_> = current.filter(|it| !is_wanted(it)).collect();
         shut_down_protocols(&self.home, &unwanted, self.clock).await;
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         self.configs.retain(|daemon, _| is_wanted(daemon));
         self.restarts.retain(|daemon, _| is_wanted(daemon));
-        self.punt_interfaces
-            .set_loopbacks(&desired.plan.loopbacks)
-            .await;
+        let loopbacks = &desired.plan.loopbacks;
+        self.punt_interfaces.set_loopbacks(loopbacks).await;
         for &daemon in desired.plan.configs.keys() {
             if desired.may_start {
                 self.start_if_due(daemon, &desired.plan).await;
@@ -271,14 +257,9 @@ impl Stack {
                 }
             }
         }
-        if desired.down != self.down
-            && self
-                .punt_interfaces
-                .set_links_down(&desired.down)
-                .await
-                .is_ok()
-        {
-            self.down.clone_from(&desired.down);
+        let down = &desired.down;
+        if *down != self.down && self.punt_interfaces.set_links_down(down).await.is_ok() {
+            self.down.clone_from(down);
         }
         let now = self.clock.now();
         if self.observing.is_empty() && now >= self.observe_at {
@@ -307,10 +288,8 @@ impl Stack {
         }
         // A daemon that finds no zebra retries only after seconds, and zebra floods the log without mgmtd.
         // bgpd waits for staticd, so that redistributed routes precede its End-of-RIB.
-        let mut earlier = self
-            .daemons
-            .range(..daemon)
-            .filter(|(it, _)| it.is_essential());
+        let earlier = self.daemons.range(..daemon);
+        let mut earlier = earlier.filter(|(it, _)| it.is_essential());
         if is_due
             && earlier.all(|(it, supervisor)| {
                 supervisor.state().running.is_some() && self.home.join(it.socket()).exists()
@@ -360,26 +339,20 @@ impl Stack {
 
     fn status(&self) -> Status {
         let daemons = self.daemons.iter();
+        let daemons = daemons.map(|(daemon, it)| (*daemon, it.state().clone()));
+        let restarts = self.restarts.values();
         Status {
-            daemons: daemons
-                .map(|(daemon, it)| (*daemon, it.state().clone()))
-                .collect(),
+            daemons: daemons.collect(),
             observation: self.observation.clone(),
-            restarting: self
-                .restarts
-                .values()
-                .flat_map(|it| it.links(self.clock.now()))
-                .collect(),
+            restarting: restarts.flat_map(|it| it.links(self.clock.now())).collect(),
         }
     }
 }
 
 /// Waits until one of `daemons` has exited. Cancel safe.
 async fn first_exit(daemons: &mut BTreeMap<Daemon, Supervisor>) {
-    let mut exits: Vec<_> = daemons
-        .values_mut()
-        .map(|it| Box::pin(it.exited()))
-        .collect();
+    let exits = daemons.values_mut().map(|it| Box::pin(it.exited()));
+    let mut exits: Vec<_> = exits.collect();
     std::future::poll_fn(|context| {
         let mut polls = exits.iter_mut().map(|it| it.as_mut().poll(context));
         polls.find(Poll::is_ready).unwrap_or(Poll::Pending)

@@ -18,7 +18,6 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum size of a reply. The queries return a few kilobytes per neighbour.
 const MAX_REPLY_BYTES: usize = 16 << 20;
 
-/// Why a vty command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VtyError {
     #[error("no reply on the vty socket: {0}")]
@@ -46,11 +45,8 @@ impl Vty {
 
     /// Runs `show WHAT json` and parses the output; `null` if there is none.
     pub(crate) async fn show(&mut self, what: &str) -> Result<Value, VtyError> {
-        match self
-            .send_command(&format!("show {what} json"))
-            .await?
-            .trim()
-        {
+        let answer = self.send_command(&format!("show {what} json")).await?;
+        match answer.trim() {
             "" => Ok(Value::Null),
             text => Ok(serde_json::from_str(text)?),
         }
@@ -69,12 +65,9 @@ impl Vty {
         self.send_command("configure terminal").await?;
         for line in lines {
             let answer = self.send_command(line).await?;
-            if !answer.trim().is_empty() && !is_secret(line) {
-                tracing::info!(
-                    line,
-                    answer = answer.trim(),
-                    "FRR printed a message for a command"
-                );
+            let answer = answer.trim();
+            if !answer.is_empty() && !is_secret(line) {
+                tracing::info!(line, answer, "FRR printed a message for a command");
             }
         }
         self.send_command("end").await.map(drop)

@@ -49,10 +49,8 @@ impl HeldState {
 
     pub(crate) fn update(&mut self, fresh: PimState) {
         self.stale.routes.retain(|channel, old| {
-            !fresh
-                .routes
-                .get(channel)
-                .is_some_and(|new| new.egress.is_superset(&old.egress))
+            let new = fresh.routes.get(channel);
+            !new.is_some_and(|new| new.egress.is_superset(&old.egress))
         });
         self.stale
             .neighbors
@@ -64,25 +62,19 @@ impl HeldState {
     /// this call.
     pub(crate) fn sweep(&mut self, now: Instant) -> bool {
         let is_converged = self.stale == PimState::default();
-        let has_ended = self
-            .deadline
-            .take_if(|at| is_converged || now >= *at)
-            .is_some();
-        if has_ended {
+        let ended = self.deadline.take_if(|at| is_converged || now >= *at);
+        if ended.is_some() {
             self.stale = PimState::default();
         }
-        has_ended
+        ended.is_some()
     }
 
     pub(crate) fn merged(&self) -> PimState {
         let mut all = self.fresh.clone();
         all.neighbors.extend(&self.stale.neighbors);
         for (channel, old) in &self.stale.routes {
-            all.routes
-                .entry(*channel)
-                .or_insert_with(|| old.clone())
-                .egress
-                .extend(&old.egress);
+            let route = all.routes.entry(*channel).or_insert_with(|| old.clone());
+            route.egress.extend(&old.egress);
         }
         all
     }

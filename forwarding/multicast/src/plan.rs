@@ -105,12 +105,8 @@ impl Plan {
 
     /// Whether multicast is routed on `link`.
     pub fn is_enabled(&self, link: Link) -> bool {
-        self.links.contains_key(&link)
-            || link.1 == Family::V4
-                && self
-                    .pim
-                    .as_ref()
-                    .is_some_and(|it| it.interfaces.contains(&link.0))
+        let is_pim = |it: &PimPlan| link.1 == Family::V4 && it.interfaces.contains(&link.0);
+        self.links.contains_key(&link) || self.pim.as_ref().is_some_and(is_pim)
     }
 
     /// The proxy's upstream interface.
@@ -147,36 +143,25 @@ impl Plan {
         host: IpAddr,
         group: IpAddr,
     ) -> Result<(), DropReason> {
-        self.check(
-            &self.service(group).ok_or(DropReason::NoService)?.receivers,
-            interface,
-            host,
-        )
+        let service = self.service(group).ok_or(DropReason::NoService)?;
+        self.check(&service.receivers, interface, host)
     }
 
     /// Whether a join of `group` must name a source (RFC 4607).
     pub(crate) fn is_source_specific(&self, group: IpAddr) -> bool {
         match group {
             IpAddr::V4(ip) => {
-                matches!(ip.octets(), [232, ..])
-                    || self
-                        .pim
-                        .iter()
-                        .flat_map(|it| &it.ssm_ranges)
-                        .any(|it| it.contains(&group))
+                let mut ranges = self.pim.iter().flat_map(|it| &it.ssm_ranges);
+                matches!(ip.octets(), [232, ..]) || ranges.any(|it| it.contains(&group))
             }
             IpAddr::V6(ip) => matches!(ip.segments(), [0xff30..=0xff3f, 0, 0, 0, 0, 0, ..]),
         }
     }
 
     fn check(&self, access: &Access, interface: Giid, host: IpAddr) -> Result<(), DropReason> {
-        let ingress = Ingress {
-            interface,
-            tenant: self.tenants.get(&interface),
-        };
-        access
-            .admits(self.policy.tenant(&ingress, host), host)
-            .then_some(())
-            .ok_or(DropReason::AccessDenied)
+        let tenant = self.tenants.get(&interface);
+        let tenant = self.policy.tenant(&Ingress { interface, tenant }, host);
+        let is_admitted = access.admits(tenant, host);
+        is_admitted.then_some(()).ok_or(DropReason::AccessDenied)
     }
 }

@@ -71,10 +71,9 @@ impl Querier {
     /// Starts querying, and keeps each membership until its hosts have had time to answer.
     pub(crate) fn start(&mut self, plan: &LinkPlan, now: Instant) {
         (self.next_query, self.is_starting, self.other) = (now, true, None);
+        let earliest = now + max_response(plan) + LAST_MEMBER_TIME;
         for member in self.members.values_mut() {
-            member.expires = member
-                .expires
-                .max(now + max_response(plan) + LAST_MEMBER_TIME);
+            member.expires = member.expires.max(earliest);
         }
     }
 
@@ -107,11 +106,8 @@ impl Querier {
         limit: usize,
         now: Instant,
     ) -> Result<(), DropReason> {
-        let mut channels: Vec<_> = record
-            .sources
-            .iter()
-            .map(|it| Channel::of(*it, record.group))
-            .collect();
+        let sources = record.sources.iter();
+        let mut channels: Vec<_> = sources.map(|it| Channel::of(*it, record.group)).collect();
         match record.kind {
             RecordKind::IsInclude | RecordKind::Allow => {}
             RecordKind::IsExclude | RecordKind::ToExclude => {
@@ -129,11 +125,10 @@ impl Querier {
                 return Ok(());
             }
         }
-        let (interval, response) = self
-            .other
-            .map_or((plan.query_interval, max_response(plan)), |it| {
-                (it.interval, MAX_RESPONSE)
-            });
+        let (interval, response) = match self.other {
+            Some(other) => (other.interval, MAX_RESPONSE),
+            None => (plan.query_interval, max_response(plan)),
+        };
         let member = Member::new(reporter, now + interval * u32::from(ROBUSTNESS) + response);
         let mut result = Ok(());
         for channel in channels {
@@ -163,7 +158,6 @@ impl Querier {
         timers.flatten().chain(own).min()
     }
 
-    /// The queries that are due.
     pub(crate) fn poll(&mut self, plan: &LinkPlan, now: Instant) -> Vec<Vec<u8>> {
         let interval = (!plan.is_legacy).then_some(plan.query_interval);
         let mut frames = Vec::new();
@@ -172,18 +166,15 @@ impl Querier {
             self.is_starting = false;
             frames.push(plan.active.query(None, None, max_response(plan), interval));
         }
-        let due = self
-            .members
-            .iter_mut()
-            .filter(|(_, it)| it.next_query.is_some_and(|at| now >= at));
+        let members = self.members.iter_mut();
+        let due = members.filter(|(_, it)| it.next_query.is_some_and(|at| now >= at));
         for (channel, member) in due.take(QUERIES_PER_POLL) {
             member.next_query = Some(now + LAST_MEMBER_INTERVAL);
-            frames.push(plan.active.query(
-                Some(channel.group),
-                channel.source,
-                LAST_MEMBER_INTERVAL,
-                interval,
-            ));
+            let (group, source) = (Some(channel.group), channel.source);
+            let query = plan
+                .active
+                .query(group, source, LAST_MEMBER_INTERVAL, interval);
+            frames.push(query);
         }
         frames
     }

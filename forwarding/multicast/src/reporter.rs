@@ -28,6 +28,12 @@ struct Pending {
     changes: u8,
 }
 
+impl Pending {
+    const fn new(due: Instant, changes: u8) -> Self {
+        Self { due, changes }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reporter {
     joined: BTreeSet<Channel>,
@@ -43,13 +49,7 @@ impl Reporter {
             |it: &Channel| it.source.is_none() || !wanted.contains(&Channel::any(it.group));
         let joined = wanted.iter().copied().filter(is_needed).collect();
         for channel in self.joined.symmetric_difference(&joined) {
-            self.pending.insert(
-                *channel,
-                Pending {
-                    due: now,
-                    changes: ROBUSTNESS,
-                },
-            );
+            self.pending.insert(*channel, Pending::new(now, ROBUSTNESS));
         }
         // Blocking a source would exclude it from the join of all sources.
         self.pending.retain(|channel, _| is_needed(channel));
@@ -74,9 +74,7 @@ impl Reporter {
             return self.refresh(due);
         };
         for channel in self.joined.range(Channel::all(group)) {
-            self.pending
-                .entry(*channel)
-                .or_insert(Pending { due, changes: 0 });
+            self.pending.entry(*channel).or_insert(Pending::new(due, 0));
         }
     }
 
@@ -85,30 +83,22 @@ impl Reporter {
         self.pending.values().map(|it| it.due).chain(refresh).min()
     }
 
-    /// The reports that are due.
     pub(crate) fn poll(&mut self, sender: Sender, is_legacy: bool, now: Instant) -> Vec<Vec<u8>> {
         if now >= self.next_refresh {
             self.next_refresh = now + REFRESH_INTERVAL;
             for channel in &self.joined {
-                self.pending.entry(*channel).or_insert(Pending {
-                    due: now,
-                    changes: 0,
-                });
+                self.pending.entry(*channel).or_insert(Pending::new(now, 0));
             }
         }
         let records = self.take_due(now);
         if is_legacy || now < self.legacy_until {
             let groups: BTreeSet<_> = records.iter().map(|it| it.group).collect();
             let is_member = |group| self.joined.range(Channel::all(group)).next().is_some();
-            return groups
-                .into_iter()
-                .map(|it| sender.legacy_report(it, is_member(it)))
-                .collect();
+            let report = |group| sender.legacy_report(group, is_member(group));
+            return groups.into_iter().map(report).collect();
         }
-        records
-            .chunks(RECORDS_PER_REPORT)
-            .map(|it| sender.report(it))
-            .collect()
+        let chunks = records.chunks(RECORDS_PER_REPORT);
+        chunks.map(|it| sender.report(it)).collect()
     }
 
     /// Takes the oldest first, so that frequent queries cannot starve a group.
@@ -136,13 +126,8 @@ impl Reporter {
                 sources: channel.source.into_iter().collect(),
             });
             if changes > 1 {
-                self.pending.insert(
-                    channel,
-                    Pending {
-                        due: now + RETRANSMIT_INTERVAL,
-                        changes: changes - 1,
-                    },
-                );
+                let again = Pending::new(now + RETRANSMIT_INTERVAL, changes - 1);
+                self.pending.insert(channel, again);
             } else {
                 self.pending.remove(&channel);
             }

@@ -67,19 +67,14 @@ impl Router {
             .retain(|link, _| plan.links.get(link).is_some_and(|it| !it.is_upstream));
         for (link, settings) in &plan.links {
             if settings.is_upstream {
-                let reporter = self
-                    .upstreams
-                    .remove(link)
-                    .map(|(_, it)| it)
-                    .unwrap_or_default();
+                let known = self.upstreams.remove(link);
+                let reporter = known.map(|(_, it)| it).unwrap_or_default();
                 self.upstreams.insert(*link, (settings.clone(), reporter));
                 continue;
             }
             for (channel, member) in &mut self.queriers.entry(*link).or_default().members {
-                if plan
-                    .check_receiver(link.0, member.reporter, channel.group)
-                    .is_err()
-                {
+                let access = plan.check_receiver(link.0, member.reporter, channel.group);
+                if access.is_err() {
                     member.verify(now);
                 }
             }
@@ -120,10 +115,8 @@ impl Router {
     ) -> Result<(), DropReason> {
         let (plan, link) = (Arc::clone(&self.plan), (interface, Family::of(host)));
         let settings = plan.links.get(&link).ok_or(DropReason::Multicast)?;
-        if !(settings.is_upstream
-            || host.is_unspecified()
-            || settings.subnets.iter().any(|it| it.contains(&host)))
-        {
+        let is_on_link = settings.subnets.iter().any(|it| it.contains(&host));
+        if !(settings.is_upstream || host.is_unspecified() || is_on_link) {
             return Err(DropReason::MartianSource);
         }
         let mut result = Ok(());
@@ -164,21 +157,13 @@ impl Router {
         if is_any_source && self.plan.is_source_specific(record.group) {
             return Err(DropReason::Multicast);
         }
-        if record
-            .sources
-            .iter()
-            .any(|it| it.is_unspecified() || it.is_multicast())
-        {
+        let mut sources = record.sources.iter();
+        if sources.any(|it| it.is_unspecified() || it.is_multicast()) {
             return Err(DropReason::Malformed);
         }
         let before = querier.members.len();
-        let result = querier.reported(
-            settings,
-            host,
-            record,
-            MAX_MEMBERS_PER_LINK.min(before + room),
-            now,
-        );
+        let limit = MAX_MEMBERS_PER_LINK.min(before + room);
+        let result = querier.reported(settings, host, record, limit, now);
         self.is_changed |= querier.members.len() != before;
         result
     }
@@ -212,21 +197,16 @@ impl Router {
 
     /// The state for the other node.
     pub fn snapshot(&self, now: Instant) -> Snapshot {
-        let members = |querier: &Querier| {
-            querier
+        let mut members = BTreeMap::new();
+        for (link, querier) in self.queriers.iter().filter(|it| self.is_active(*it.0)) {
+            let entries = querier
                 .members
                 .iter()
-                .map(|(channel, it)| (*channel, it.reporter, it.expires.saturating_since(now)))
-                .collect()
-        };
-        let owned = self
-            .queriers
-            .iter()
-            .filter(|(link, _)| self.active.contains(*link));
+                .map(|(channel, it)| (*channel, it.reporter, it.expires.saturating_since(now)));
+            members.insert(*link, entries.collect());
+        }
         Snapshot {
-            members: owned
-                .map(|(link, querier)| (*link, members(querier)))
-                .collect(),
+            members,
             pim: (self.runs_pim && self.plan.pim.is_some()).then(|| self.pim.merged()),
         }
     }
@@ -237,10 +217,8 @@ impl Router {
             if let Some(querier) = self.queriers.get_mut(&link)
                 && !self.active.contains(&link)
             {
-                self.is_changed |= !querier
-                    .members
-                    .keys()
-                    .eq(members.iter().map(|(channel, ..)| channel));
+                let channels = members.iter().map(|(channel, ..)| channel);
+                self.is_changed |= !querier.members.keys().eq(channels);
                 querier.members = members
                     .into_iter()
                     .map(|(channel, reporter, left)| (channel, Member::new(reporter, now + left)))
@@ -266,10 +244,7 @@ impl Router {
         let can_report = |link: &Link| {
             self.is_active(*link) && self.plan.links.get(link).and_then(on_link_sender).is_some()
         };
-        let to_pimd = self
-            .pimd_reporters
-            .iter()
-            .filter(|(link, _)| can_report(link));
+        let to_pimd = self.pimd_reporters.iter().filter(|it| can_report(it.0));
         let upstreams = self.upstreams.values().map(|(_, it)| it);
         let reporters = upstreams.chain(to_pimd.map(|(_, it)| it));
         let timers = queriers.chain(reporters.map(Reporter::next_deadline));
@@ -285,38 +260,21 @@ impl Router {
         }
         if core::mem::take(&mut self.is_changed) {
             self.update_reporters(now);
-            self.table = Arc::new(self.table.rebuilt(
-                &self.plan,
-                &self.queriers,
-                &self.pim.merged(),
-            ));
+            let pim = self.pim.merged();
+            self.table = Arc::new(self.table.rebuilt(&self.plan, &self.queriers, &pim));
             outputs.push(Output::Install(Arc::clone(&self.table)));
         }
-        for (link, settings) in self
-            .plan
-            .links
-            .iter()
-            .filter(|(link, _)| self.active.contains(*link))
-        {
+        let links = self.plan.links.iter();
+        for (link, settings) in links.filter(|(link, _)| self.active.contains(*link)) {
             if let Some(querier) = self.queriers.get_mut(link) {
-                outputs.extend(
-                    querier
-                        .poll(settings, now)
-                        .into_iter()
-                        .map(|it| Output::Send(link.0, it)),
-                );
+                let frames = querier.poll(settings, now);
+                outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
             }
-            if let Some((reporter, sender)) = self
-                .pimd_reporters
-                .get_mut(link)
-                .zip(on_link_sender(settings))
+            if let Some(reporter) = self.pimd_reporters.get_mut(link)
+                && let Some(sender) = on_link_sender(settings)
             {
-                outputs.extend(
-                    reporter
-                        .poll(sender, false, now)
-                        .into_iter()
-                        .map(|it| Output::ToPimd(link.0, it)),
-                );
+                let frames = reporter.poll(sender, false, now);
+                outputs.extend(frames.into_iter().map(|it| Output::ToPimd(link.0, it)));
             }
         }
         // The standby reports too, so that a snooping switch already delivers the streams to it at a takeover.
@@ -326,12 +284,8 @@ impl Router {
             } else {
                 settings.standby
             };
-            outputs.extend(
-                reporter
-                    .poll(sender, settings.is_legacy, now)
-                    .into_iter()
-                    .map(|it| Output::Send(link.0, it)),
-            );
+            let frames = reporter.poll(sender, settings.is_legacy, now);
+            outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
             !reporter.is_idle() || self.plan.upstream(link.1) == Some(link.0)
         });
         outputs
@@ -341,23 +295,14 @@ impl Router {
         let plan = &self.plan;
         for (&(interface, family), (_, reporter)) in &mut self.upstreams {
             let is_current = plan.upstream(family) == Some(interface);
-            let queriers = self
-                .queriers
-                .iter()
-                .filter(|(link, _)| is_current && link.1 == family);
-            reporter.update(
-                &queriers
-                    .flat_map(|(_, it)| it.members.keys().copied())
-                    .collect(),
-                now,
-            );
+            let queriers = self.queriers.iter();
+            let queriers = queriers.filter(|(link, _)| is_current && link.1 == family);
+            let wanted = queriers.flat_map(|(_, it)| it.members.keys().copied());
+            reporter.update(&wanted.collect(), now);
         }
         let mut before = core::mem::take(&mut self.pimd_reporters);
-        for (link, querier) in self
-            .queriers
-            .iter()
-            .filter(|(link, _)| self.runs_pim && plan.uses_pim(link.1))
-        {
+        let queriers = self.queriers.iter();
+        for (link, querier) in queriers.filter(|(link, _)| self.runs_pim && plan.uses_pim(link.1)) {
             // pimd accepts sources only in SSM ranges. The table filters by source in the others.
             let widened = |it: &Channel| {
                 if plan.is_source_specific(it.group) {
@@ -394,12 +339,9 @@ impl Router {
 
     /// The state of PIM, as `show pim` prints it.
     pub fn pim_status(&self) -> &'static str {
-        match (
-            self.plan.pim.is_some(),
-            self.runs_pim,
-            self.pimd_process,
-            self.pim.deadline,
-        ) {
+        let is_enabled = self.plan.pim.is_some();
+        let process = self.pimd_process;
+        match (is_enabled, self.runs_pim, process, self.pim.deadline) {
             (false, ..) => "disabled",
             (true, false, ..) => "standby",
             (true, true, None, _) => "down",

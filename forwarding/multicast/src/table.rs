@@ -57,18 +57,11 @@ impl Table {
         }
         let route = |channel: &Channel| {
             let keys = [*channel, Channel::any(channel.group)];
+            let joined = keys.iter().filter_map(|it| members.get(it));
+            let known = self.routes.get(channel);
             let mut route = Route {
-                egress: keys
-                    .iter()
-                    .filter_map(|it| members.get(it))
-                    .flatten()
-                    .copied()
-                    .collect(),
-                packets: self
-                    .routes
-                    .get(channel)
-                    .map(|it| Arc::clone(&it.packets))
-                    .unwrap_or_default(),
+                egress: joined.flatten().copied().collect(),
+                packets: known.map(|it| Arc::clone(&it.packets)).unwrap_or_default(),
                 ..Route::default()
             };
             let family = Family::of(channel.group);
@@ -78,24 +71,18 @@ impl Table {
                     plan.check_receiver(*interface, *address, channel.group)
                         .is_ok()
                 });
-                route
-                    .egress
-                    .extend(permitted.map(|(interface, _)| *interface));
-                route
-                    .egress
-                    .retain(|it| learned.egress.contains(it) && plan.is_enabled((*it, family)));
+                let egress = &mut route.egress;
+                egress.extend(permitted.map(|(interface, _)| *interface));
+                egress.retain(|it| learned.egress.contains(it) && plan.is_enabled((*it, family)));
                 (route.ingress, route.is_registering) =
                     (Some(learned.ingress), learned.is_registering);
             }
             Some((*channel, route))
         };
+        let channels = members.keys().chain(pim.routes.keys());
         Self {
             plan: Arc::clone(plan),
-            routes: members
-                .keys()
-                .chain(pim.routes.keys())
-                .filter_map(route)
-                .collect(),
+            routes: channels.filter_map(route).collect(),
         }
     }
 }

@@ -53,18 +53,13 @@ impl Directory {
     /// Whether any inside endpoint is mapped to `outside`.
     #[must_use]
     pub fn is_mapped(&self, protocol: Protocol, outside: Endpoint) -> bool {
-        self.inside_of(protocol, outside).is_some()
-            || self
-                .find(outside.ip)
-                .is_some_and(|it| it.shared.uses_port(protocol, outside.port))
+        let is_shared = |it: &AddressDirectory| it.shared.uses_port(protocol, outside.port);
+        self.inside_of(protocol, outside).is_some() || self.find(outside.ip).is_some_and(is_shared)
     }
 
     fn find(&self, address: IpAddr) -> Option<&AddressDirectory> {
-        let at = self
-            .addresses
-            .binary_search_by_key(&address, |(address, _)| *address)
-            .ok()?;
-        self.addresses.get(at).map(|(_, directory)| &**directory)
+        let at = self.addresses.binary_search_by_key(&address, |it| it.0);
+        Some(&*self.addresses.get(at.ok()?)?.1)
     }
 }
 
@@ -103,10 +98,8 @@ impl AddressDirectory {
 
     #[inline]
     fn cell(&self, kind: SpaceKind, block: Block, offset: u16) -> Option<&Cell> {
-        self.blocks
-            .get(block_index(kind, block))?
-            .get()?
-            .get(usize::from(offset))
+        let cells = self.blocks.get(block_index(kind, block))?.get()?;
+        cells.get(usize::from(offset))
     }
 }
 
@@ -142,19 +135,13 @@ impl Cell {
         let head = |kind: u64, port: u16, address: u32| {
             kind << KIND_SHIFT | version | u64::from(port) << 32 | u64::from(address)
         };
-        match inside {
+        match inside.map(|it| (it.ip, it.port)) {
             None => self.head.store(head(EMPTY, 0, 0), Ordering::Release),
-            Some(Endpoint {
-                ip: IpAddr::V4(ip),
-                port,
-            }) => {
+            Some((IpAddr::V4(ip), port)) => {
                 self.head
                     .store(head(V4, port, ip.to_bits()), Ordering::Release);
             }
-            Some(Endpoint {
-                ip: IpAddr::V6(ip),
-                port,
-            }) => {
+            Some((IpAddr::V6(ip), port)) => {
                 let [high, low] = halves(ip);
                 self.head.store(head(BUSY, 0, 0), Ordering::Relaxed);
                 // No reader may see the new address together with the old head. Pairs with the fence
@@ -202,18 +189,12 @@ impl Cell {
     }
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "the lower half, on purpose"
-)]
+#[expect(clippy::cast_possible_truncation, reason = "the lower half")]
 const fn address_of(head: u64) -> u32 {
     head as u32
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "the port's 16 bits, on purpose"
-)]
+#[expect(clippy::cast_possible_truncation, reason = "the port's 16 bits")]
 const fn port_of(head: u64) -> u16 {
     (head >> 32) as u16
 }

@@ -9,7 +9,6 @@ use types::Endpoint;
 
 /// Marks an empty slot. No mapping has port zero.
 const EMPTY: u16 = 0;
-/// The initial number of slots.
 const INITIAL_SLOTS: usize = 64;
 
 /// Maps inside endpoints to ports. The caller supplies each port's holder, and every indexed port must have one.
@@ -29,14 +28,13 @@ impl InsideIndex {
         }
     }
 
-    /// The port mapped to `inside`.
     pub(crate) fn find(
         &self,
         inside: Endpoint,
         holder: impl Fn(u16) -> Option<Endpoint>,
     ) -> Option<u16> {
-        let (at, _) = self.probe(inside, |port| holder(port) == Some(inside))?;
-        self.slots.get(at).copied()
+        let (_, port) = self.probe(inside, |port| holder(port) == Some(inside))?;
+        Some(port)
     }
 
     /// Maps `inside` to `port`, which it must already hold.
@@ -47,10 +45,7 @@ impl InsideIndex {
         holder: impl Fn(u16) -> Option<Endpoint>,
     ) {
         if let Some((at, _)) = self.probe(inside, |other| holder(other) == Some(inside)) {
-            if let Some(slot) = self.slots.get_mut(at) {
-                *slot = port;
-            }
-            return;
+            return self.write(at, port);
         }
         if (self.len + 1) * 3 > self.slots.len() * 2 {
             self.grow(holder);

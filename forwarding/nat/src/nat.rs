@@ -101,12 +101,9 @@ impl Nat {
                 self.check_low_water(*ip);
             }
         }
-        let directories = self.addresses.iter();
-        self.directory = Arc::new(Directory::new(
-            directories
-                .map(|address| (address.ip, Arc::clone(&address.directory)))
-                .collect(),
-        ));
+        let all = self.addresses.iter();
+        let directories = all.map(|it| (it.ip, Arc::clone(&it.directory)));
+        self.directory = Arc::new(Directory::new(directories.collect()));
     }
 
     /// Allows this node to allocate ports from `block`.
@@ -129,10 +126,7 @@ impl Nat {
     /// Stops this node from allocating ports from `block`. Existing mappings in it stay.
     pub fn revoke(&mut self, address: IpAddr, block: Block) {
         if let Some(found) = find(&mut self.addresses, address) {
-            found
-                .spaces
-                .iter_mut()
-                .for_each(|space| space.revoke(block));
+            found.spaces.iter_mut().for_each(|it| it.revoke(block));
             self.check_low_water(address);
         }
     }
@@ -168,11 +162,12 @@ impl Nat {
         let address = find(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
         let linger = self.settings.linger;
         address.reclaim(kind, now, linger, RECLAIM_LIMIT);
+        let mapping = |port, fresh| Mapping {
+            outside: Endpoint::new(external, port),
+            fresh,
+        };
         if let Some(port) = address.space(kind).join(inside) {
-            return Ok(Mapping {
-                outside: Endpoint::new(external, port),
-                fresh: false,
-            });
+            return Ok(mapping(port, false));
         }
         let mut port = address.space(kind).allocate(inside, &mut self.random);
         if port.is_none() {
@@ -183,11 +178,7 @@ impl Nat {
             address.directory.write(kind, port, Some(inside));
         }
         self.check_low_water(external);
-        port.map(|port| Mapping {
-            outside: Endpoint::new(external, port),
-            fresh: true,
-        })
-        .ok_or(DropReason::NatExhausted)
+        Ok(mapping(port.ok_or(DropReason::NatExhausted)?, true))
     }
 
     /// Reserves the mapping of a replicated session, whichever node's block it is in. Call this once for each session
@@ -202,15 +193,10 @@ impl Nat {
         outside: Endpoint,
         now: Instant,
     ) -> Reserved {
-        let Some(kind) = SpaceKind::of(protocol) else {
+        let kind = SpaceKind::of(protocol).filter(|_| Block::of(outside.port).is_some());
+        let Some((kind, address)) = kind.zip(find(&mut self.addresses, outside.ip)) else {
             return Reserved::Unmanaged;
         };
-        let Some(address) = find(&mut self.addresses, outside.ip) else {
-            return Reserved::Unmanaged;
-        };
-        if Block::of(outside.port).is_none() {
-            return Reserved::Unmanaged;
-        }
         address.reclaim(kind, now, self.settings.linger, RECLAIM_LIMIT);
         let reserved = address.space(kind).reserve(inside, outside.port);
         if reserved == Reserved::Fresh {
@@ -247,10 +233,8 @@ impl Nat {
 
     /// The number of free ports of an address, in the protocol that has the fewest.
     pub fn free_ports(&self, address: IpAddr) -> u32 {
-        self.addresses
-            .iter()
-            .find(|known| known.ip == address)
-            .map_or(0, ExternalAddress::free)
+        let known = self.addresses.iter().find(|known| known.ip == address);
+        known.map_or(0, ExternalAddress::free)
     }
 
     /// Whether `address` has fewer free ports than [`Settings::low_water`]. If not, its next shortage will be reported.

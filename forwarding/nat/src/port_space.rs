@@ -34,7 +34,6 @@ pub enum Reserved {
     Unmanaged,
 }
 
-/// The ports of one external address and protocol.
 #[derive(Debug)]
 pub(crate) struct PortSpace {
     holders: Holders,
@@ -103,8 +102,7 @@ impl PortSpace {
     }
 
     pub(crate) fn has_sessions_of(&self, inside: Endpoint) -> bool {
-        self.port_of(inside)
-            .is_some_and(|port| self.is_in_use(port))
+        self.port_of(inside).is_some_and(|it| self.is_in_use(it))
     }
 
     /// A random port of a granted block, free or not.
@@ -190,9 +188,7 @@ impl PortSpace {
                 }
             }
             // New sessions join the port that is in use.
-            Some(_) | None => {
-                self.set_port(inside, port);
-            }
+            Some(_) | None => self.set_port(inside, port),
         }
         if shared {
             Reserved::Shared
@@ -203,16 +199,10 @@ impl PortSpace {
 
     /// Releases one session's reference to `port`, if `inside` holds it.
     pub(crate) fn release(&mut self, inside: Endpoint, port: u16, now: Instant, linger: Duration) {
-        let Some(holder) = self
-            .holders
-            .get_mut(port)
-            .filter(|holder| holder.inside == inside)
-        else {
+        let holder = self.holders.get_mut(port);
+        let Some(holder) = holder.filter(|it| it.inside == inside && it.sessions > 0) else {
             return;
         };
-        if holder.sessions == 0 {
-            return;
-        }
         holder.sessions -= 1;
         if holder.sessions > 0 {
             return;
@@ -249,9 +239,7 @@ impl PortSpace {
     }
 
     fn is_in_use(&self, port: u16) -> bool {
-        self.holders
-            .get(port)
-            .is_some_and(|holder| holder.sessions > 0)
+        self.holders.get(port).is_some_and(|it| it.sessions > 0)
     }
 
     /// Frees up to `limit` ports whose linger time has expired, and calls `freed` for each.
@@ -263,12 +251,9 @@ impl PortSpace {
         mut freed: impl FnMut(u16),
     ) {
         for _ in 0..limit {
-            let Some((queued_until, port)) = self.lingering.front().copied() else {
+            let Some(&(_, port)) = self.lingering.front().filter(|(until, _)| *until <= now) else {
                 return;
             };
-            if queued_until > now {
-                return;
-            }
             self.lingering.pop_front();
             let Some(holder) = self.holders.get_mut(port) else {
                 continue;
@@ -290,14 +275,12 @@ impl PortSpace {
     }
 
     fn port_of(&self, inside: Endpoint) -> Option<u16> {
-        self.by_inside
-            .find(inside, |port| self.holders.inside_of(port))
+        self.by_inside.find(inside, |it| self.inside_of(it))
     }
 
     fn set_port(&mut self, inside: Endpoint, port: u16) {
         let holders = &self.holders;
-        self.by_inside
-            .set(inside, port, |port| holders.inside_of(port));
+        self.by_inside.set(inside, port, |it| holders.inside_of(it));
     }
 
     pub(crate) fn inside_of(&self, port: u16) -> Option<Endpoint> {

@@ -24,11 +24,7 @@ impl Random {
     }
 
     pub(crate) fn hasher(&mut self) -> ahash::RandomState {
-        ahash::RandomState::with_seeds(
-            self.next_u64(),
-            self.next_u64(),
-            self.next_u64(),
-            self.next_u64(),
-        )
+        let [a, b, c, d] = core::array::from_fn(|_| self.next_u64());
+        ahash::RandomState::with_seeds(a, b, c, d)
     }
 }

@@ -50,12 +50,7 @@ impl SharedFlows {
 
     pub(crate) fn inside_of(&self, reply: &FlowKey) -> Option<Endpoint> {
         let stripe = self.stripe(reply.dst.port).filter(|_| !self.is_empty())?;
-        stripe
-            .read()
-            .ok()?
-            .flows
-            .get(reply)
-            .map(|(inside, _)| *inside)
+        Some(stripe.read().ok()?.flows.get(reply)?.0)
     }
 
     pub(crate) fn uses_port(&self, protocol: Protocol, port: u16) -> bool {
@@ -68,21 +63,16 @@ impl SharedFlows {
     pub(crate) fn insert(&self, reply: FlowKey, inside: Endpoint) {
         if let Some(mut stripe) = self.stripe(reply.dst.port).and_then(|it| it.write().ok()) {
             stripe.flows.entry(reply).or_insert((inside, 0)).1 += 1;
-            *stripe
-                .ports
-                .entry((reply.protocol, reply.dst.port))
-                .or_default() += 1;
+            let port = (reply.protocol, reply.dst.port);
+            *stripe.ports.entry(port).or_default() += 1;
             self.len.fetch_add(1, Ordering::Release);
         }
     }
 
     /// Removes a reference; `None` if `inside` has none.
     pub(crate) fn remove(&self, reply: &FlowKey, inside: Endpoint) -> Option<()> {
-        let mut stripe = self
-            .stripe(reply.dst.port)
-            .filter(|_| !self.is_empty())?
-            .write()
-            .ok()?;
+        let stripe = self.stripe(reply.dst.port).filter(|_| !self.is_empty())?;
+        let mut stripe = stripe.write().ok()?;
         let (_, references) = stripe.flows.get_mut(reply).filter(|it| it.0 == inside)?;
         *references -= 1;
         if *references == 0 {

@@ -15,7 +15,6 @@ pub(crate) struct Entry {
     pub(crate) needed: bool,
     /// When the entry was last learned or confirmed.
     pub(crate) updated_at: Instant,
-    /// When the entry's timer expires.
     pub(crate) deadline: Option<Instant>,
 }
 
@@ -29,6 +28,17 @@ pub(crate) enum State {
     Stale(MacAddr),
     /// The MAC address is in use and being confirmed; this many solicitations have been sent.
     Probe { mac: MacAddr, attempts: u8 },
+}
+
+impl Entry {
+    pub(crate) const fn new(state: State, needed: bool, now: Instant) -> Self {
+        Self {
+            state,
+            needed,
+            updated_at: now,
+            deadline: None,
+        }
+    }
 }
 
 impl State {

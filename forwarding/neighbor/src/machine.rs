@@ -112,13 +112,7 @@ impl Neighbors {
             State::Incomplete { .. } => Vec::new(),
             // The requester has missed the earlier `Learned`, so repeat it.
             State::Reachable(mac) | State::Probe { mac, .. } => {
-                self.entries.put(
-                    key,
-                    Entry {
-                        needed: true,
-                        ..entry
-                    },
-                );
+                self.mark_needed(key, entry);
                 vec![Action::Learned(record(key, mac))]
             }
             State::Stale(mac) => {
@@ -131,26 +125,18 @@ impl Neighbors {
 
     fn start_resolution(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let (interface, ip) = key;
-        if !can_be_neighbor(ip)
-            || self.entries.incomplete()
-                >= (self.settings.max_entries / INCOMPLETE_LIMIT_DIVISOR).max(1)
-        {
+        let limit = (self.settings.max_entries / INCOMPLETE_LIMIT_DIVISOR).max(1);
+        if !can_be_neighbor(ip) || self.entries.incomplete() >= limit {
             return vec![Action::Unreachable { interface, ip }];
         }
         let Ok(mut actions) = self.evict_if_full(true) else {
             return vec![Action::Unreachable { interface, ip }];
         };
-        self.entries.put(
-            key,
-            Entry {
-                state: State::Incomplete { attempts: 1 },
-                needed: true,
-                updated_at: now,
-                // The first solicitation is often lost while a switch learns this router's MAC address, so the second
-                // is sent sooner than RFC 4861 specifies.
-                deadline: Some(now + self.settings.retransmit / 5),
-            },
-        );
+        let entry = Entry::new(State::Incomplete { attempts: 1 }, true, now);
+        // The first solicitation is often lost while a switch learns this router's MAC address, so the second
+        // is sent sooner than RFC 4861 specifies.
+        let deadline = Some(now + self.settings.retransmit / 5);
+        self.entries.put(key, Entry { deadline, ..entry });
         actions.push(solicit(key, None));
         actions
     }
@@ -162,31 +148,21 @@ impl Neighbors {
         match entry.state {
             State::Stale(mac) => self.probe(key, entry, mac, now),
             State::Reachable(_) => {
-                self.entries.put(
-                    key,
-                    Entry {
-                        needed: true,
-                        ..entry
-                    },
-                );
+                self.mark_needed(key, entry);
                 Vec::new()
             }
             State::Incomplete { .. } | State::Probe { .. } => Vec::new(),
         }
     }
 
-    fn probe(&mut self, key: Key, entry: Entry, mac: MacAddr, now: Instant) -> Vec<Action> {
-        let state = State::Probe { mac, attempts: 1 };
-        let deadline = Some(now + self.settings.retransmit);
-        self.entries.put(
-            key,
-            Entry {
-                state,
-                needed: true,
-                deadline,
-                ..entry
-            },
-        );
+    fn mark_needed(&mut self, key: Key, mut entry: Entry) {
+        entry.needed = true;
+        self.entries.put(key, entry);
+    }
+
+    fn probe(&mut self, key: Key, mut entry: Entry, mac: MacAddr, now: Instant) -> Vec<Action> {
+        entry.needed = true;
+        self.await_reply(key, entry, State::Probe { mac, attempts: 1 }, now);
         vec![solicit(key, Some(mac))]
     }
 
@@ -200,9 +176,13 @@ impl Neighbors {
     ) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
             return match kind {
-                MessageKind::Request => self.learn_requester(key, mac, now),
+                // Learning the sender saves a solicitation when traffic to it follows.
+                MessageKind::Request if self.is_on_link(key) => {
+                    self.learn_new(key, mac, false, now)
+                }
                 // No entry awaits this message. Learning it would let any host fill the table.
-                MessageKind::Reply
+                MessageKind::Request
+                | MessageKind::Reply
                 | MessageKind::ReplyWithoutOverride
                 | MessageKind::Gratuitous => Vec::new(),
             };
@@ -235,29 +215,13 @@ impl Neighbors {
             State::Reachable(_) => Some(now + self.settings.reachable),
             State::Incomplete { .. } | State::Stale(_) | State::Probe { .. } => None,
         };
-        self.entries.put(
-            key,
-            Entry {
-                state,
-                updated_at: now,
-                deadline,
-                ..entry
-            },
-        );
+        let known = entry.state.mac();
+        let entry = Entry::new(state, entry.needed, now);
+        self.entries.put(key, Entry { deadline, ..entry });
         match state.mac() {
-            Some(mac) if entry.state.mac() != Some(mac) => {
-                vec![Action::Learned(record(key, mac))]
-            }
+            Some(mac) if known != Some(mac) => vec![Action::Learned(record(key, mac))],
             Some(_) | None => Vec::new(),
         }
-    }
-
-    /// Learns the sender of a request, which saves a solicitation when traffic to it follows.
-    fn learn_requester(&mut self, key: Key, mac: MacAddr, now: Instant) -> Vec<Action> {
-        if !self.is_on_link(key) {
-            return Vec::new();
-        }
-        self.learn_new(key, mac, false, now)
     }
 
     fn installed(&mut self, installed: NeighborRecord, now: Instant) -> Vec<Action> {
@@ -280,37 +244,25 @@ impl Neighbors {
         let Ok(mut actions) = self.evict_if_full(needed) else {
             return Vec::new();
         };
-        self.entries.put(
-            key,
-            Entry {
-                state: State::Stale(mac),
-                needed,
-                updated_at: now,
-                deadline: None,
-            },
-        );
+        let entry = Entry::new(State::Stale(mac), needed, now);
+        self.entries.put(key, entry);
         actions.push(Action::Learned(record(key, mac)));
         actions
     }
 
     fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
-        while let Some((key, entry)) = self.entries.due(now) {
+        while let Some((key, mut entry)) = self.entries.due(now) {
             match entry.state {
                 State::Incomplete { attempts } if attempts < MULTICAST_TRIES => {
-                    let state = State::Incomplete {
-                        attempts: attempts + 1,
-                    };
-                    self.wait(key, entry, state, now + self.settings.retransmit);
+                    let attempts = attempts + 1;
+                    self.await_reply(key, entry, State::Incomplete { attempts }, now);
                     actions.push(solicit(key, None));
                 }
                 State::Probe { mac, attempts } if attempts < UNICAST_TRIES + MULTICAST_TRIES => {
-                    let state = State::Probe {
-                        mac,
-                        attempts: attempts + 1,
-                    };
-                    self.wait(key, entry, state, now + self.settings.retransmit);
                     actions.push(solicit(key, (attempts < UNICAST_TRIES).then_some(mac)));
+                    let attempts = attempts + 1;
+                    self.await_reply(key, entry, State::Probe { mac, attempts }, now);
                 }
                 State::Incomplete { .. } | State::Probe { .. } => {
                     self.entries.remove(key);
@@ -318,32 +270,17 @@ impl Neighbors {
                     actions.push(Action::Unreachable { interface, ip });
                 }
                 State::Reachable(mac) | State::Stale(mac) => {
-                    let state = State::Stale(mac);
-                    let deadline = None;
-                    self.entries.put(
-                        key,
-                        Entry {
-                            state,
-                            deadline,
-                            ..entry
-                        },
-                    );
+                    (entry.state, entry.deadline) = (State::Stale(mac), None);
+                    self.entries.put(key, entry);
                 }
             }
         }
         actions
     }
 
-    fn wait(&mut self, key: Key, entry: Entry, state: State, deadline: Instant) {
-        let deadline = Some(deadline);
-        self.entries.put(
-            key,
-            Entry {
-                state,
-                deadline,
-                ..entry
-            },
-        );
+    fn await_reply(&mut self, key: Key, mut entry: Entry, state: State, now: Instant) {
+        (entry.state, entry.deadline) = (state, Some(now + self.settings.retransmit));
+        self.entries.put(key, entry);
     }
 
     fn link_down(&mut self, interface: Giid) -> Vec<Action> {
@@ -371,13 +308,9 @@ impl Neighbors {
     }
 
     fn is_on_link(&self, (interface, ip): Key) -> bool {
-        match ip {
-            IpAddr::V6(ip) if ip.is_unicast_link_local() => true,
-            IpAddr::V4(_) | IpAddr::V6(_) => self
-                .subnets
-                .get(&interface)
-                .is_some_and(|subnets| subnets.iter().any(|net| net.contains(&ip))),
-        }
+        let mut subnets = self.subnets.get(&interface).into_iter().flatten();
+        matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
+            || subnets.any(|net| net.contains(&ip))
     }
 }
 

@@ -45,10 +45,7 @@ impl EntryTable {
 
     /// The next entry whose deadline has passed.
     pub(crate) fn due(&self, now: Instant) -> Option<(Key, Entry)> {
-        let (_, key) = self
-            .deadlines
-            .first()
-            .filter(|(deadline, _)| *deadline <= now)?;
+        let (_, key) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
         Some((*key, self.get(*key)?))
     }
 
@@ -63,11 +60,8 @@ impl EntryTable {
     }
 
     pub(crate) fn keys_on(&self, interface: Giid) -> Vec<Key> {
-        self.entries
-            .keys()
-            .filter(|(on, _)| *on == interface)
-            .copied()
-            .collect()
+        let keys = self.entries.keys();
+        keys.filter(|(on, _)| *on == interface).copied().collect()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, State)> {

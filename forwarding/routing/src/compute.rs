@@ -117,10 +117,8 @@ fn find(
     interfaces: &[ConnectedInterface],
     giid: Giid,
 ) -> Result<&ConnectedInterface, UnresolvedReason> {
-    interfaces
-        .iter()
-        .find(|interface| interface.interface == giid)
-        .ok_or(UnresolvedReason::NoInterface(giid))
+    let found = interfaces.iter().find(|it| it.interface == giid);
+    found.ok_or(UnresolvedReason::NoInterface(giid))
 }
 
 fn gateway_on(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
@@ -141,8 +139,5 @@ fn interface_for_gateway(interfaces: &[ConnectedInterface], gateway: IpAddr) -> 
 }
 
 fn is_link_local(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(_) => false,
-        IpAddr::V6(ip) => ip.is_unicast_link_local(),
-    }
+    matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }

@@ -205,9 +205,7 @@ impl Rib {
     }
 
     fn incarnation(&self, origin: Origin) -> u32 {
-        self.incarnations
-            .get(&origin)
-            .map_or(0, |incarnation| *incarnation)
+        self.incarnations.get(&origin).copied().unwrap_or(0)
     }
 
     /// Whether a route came from a daemon that has since exited, and whose successor has not converged.
@@ -272,10 +270,8 @@ impl Rib {
     fn sweep(&mut self, origin: Origin, cause: SweepCause, now: Instant) -> Sweep {
         let stale = self.stale.clone();
         for route in stale.iter().filter(|route| route.path.origin() == origin) {
-            let next_best = self
-                .selected
-                .as_mut()
-                .and_then(|it| it.path_of(route.prefix));
+            let selected = self.selected.as_mut();
+            let next_best = selected.and_then(|it| it.path_of(route.prefix));
             self.stale.set(route.prefix, None);
             let next_best = next_best.filter(|path| path.origin() != origin);
             self.learnt.set(route.prefix, next_best);

@@ -90,9 +90,7 @@ impl SelectedRoutes {
     }
 
     fn uncount(&mut self, attributes: Option<&RouteAttributes>) {
-        if let Some(count) =
-            attributes.and_then(|attributes| self.counts.get_mut(&attributes.origin))
-        {
+        if let Some(count) = attributes.and_then(|it| self.counts.get_mut(&it.origin)) {
             *count -= 1;
         }
     }
@@ -179,12 +177,11 @@ impl SelectedRoutes {
 
     /// Converts a next hop, if it uses a known interface and its gateway is of the route's address family.
     fn usable(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
-        let suits = hop
-            .gateway
-            .is_none_or(|it| it.is_ipv6() == attributes.is_v6);
+        let gateway = hop.gateway;
+        let suits = gateway.is_none_or(|it| it.is_ipv6() == attributes.is_v6);
         suits.then_some(NextHop {
             interface: *self.devices.get(&hop.device)?,
-            gateway: hop.gateway,
+            gateway,
             weight: hop.weight,
         })
     }

@@ -77,7 +77,6 @@ impl TimerWheel {
         self.link(slot, bucket_of(self.cursor + ahead));
     }
 
-    /// Cancels a slot's timer.
     pub(crate) fn disarm(&mut self, slot: u32) {
         let Some(link) = self.links.get_mut(slot) else {
             return;
@@ -106,12 +105,8 @@ impl TimerWheel {
         }
         let current = self.tick_of(now);
         while self.cursor <= current {
-            let head = self
-                .heads
-                .get(bucket_of(self.cursor) as usize)
-                .copied()
-                .unwrap_or(NONE);
-            if head != NONE {
+            let head = self.heads.get(bucket_of(self.cursor) as usize);
+            if let Some(&head) = head.filter(|it| **it != NONE) {
                 self.disarm(head);
                 return Some(head);
             }
@@ -129,11 +124,8 @@ impl TimerWheel {
     }
 
     fn tick_of(&self, now: Instant) -> u64 {
-        now.saturating_since(self.origin)
-            .as_nanos()
-            .try_into()
-            .unwrap_or(u64::MAX)
-            / TICK_NANOS
+        let elapsed = now.saturating_since(self.origin).as_nanos();
+        u64::try_from(elapsed).unwrap_or(u64::MAX) / TICK_NANOS
     }
 
     fn link(&mut self, slot: u32, bucket: u32) {
@@ -149,11 +141,7 @@ impl TimerWheel {
         };
         let next = core::mem::replace(head, slot);
         if let Some(link) = self.links.get_mut(slot) {
-            *link = Link {
-                next,
-                prev: NONE,
-                bucket,
-            };
+            (link.next, link.prev, link.bucket) = (next, NONE, bucket);
         }
         if let Some(after) = self.links.get_mut(next) {
             after.prev = slot;

@@ -168,11 +168,8 @@ impl FragmentTracker {
         let is_done = |it: &Datagram| {
             it.flow.is_some() && it.deadline + FRAGMENT_ARRIVAL_WINDOW <= now + self.limits.lifetime
         };
-        let oldest = self
-            .deadlines
-            .iter()
-            .take(MAX_SEARCHED)
-            .position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
+        let mut searched = self.deadlines.iter().take(MAX_SEARCHED);
+        let oldest = searched.position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
         let removed = oldest.and_then(|index| self.deadlines.remove(index));
         removed.is_some_and(|(_, key)| self.datagrams.remove(&key).is_some())
     }
@@ -180,10 +177,7 @@ impl FragmentTracker {
     /// Removes expired datagrams. Calls `abandoned` for each whose first fragment never arrived; the caller drops its
     /// held frames (`FragmentWithoutFirst`).
     pub fn expire(&mut self, now: Instant, mut abandoned: impl FnMut(FragmentKey)) {
-        while let Some((queued_until, key)) = self.deadlines.front().copied() {
-            if queued_until > now {
-                return;
-            }
+        while let Some(&(_, key)) = self.deadlines.front().filter(|(until, _)| *until <= now) {
             self.deadlines.pop_front();
             let Entry::Occupied(datagram) = self.datagrams.entry(key) else {
                 continue;

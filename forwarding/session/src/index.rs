@@ -6,7 +6,6 @@
 
 /// The number of stripes. The lowest byte of a hash selects one.
 const STRIPES: usize = 256;
-/// The initial number of entries per stripe.
 const MIN_STRIPE_LEN: usize = 16;
 
 /// A hash index that grows with its content, and never shrinks. The caller keeps the keys and compares them.
@@ -21,10 +20,7 @@ struct Stripe {
     used: u32,
 }
 
-#[expect(
-    clippy::indexing_slicing,
-    reason = "there is a stripe for every byte value"
-)]
+#[expect(clippy::indexing_slicing, reason = "one stripe per byte value")]
 impl Index {
     pub(crate) fn new() -> Self {
         Self(Box::new(core::array::from_fn(|_| {
@@ -44,11 +40,11 @@ impl Index {
     #[inline]
     pub(crate) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
         let found = self.0[stripe_of(hash)].position(hash, matches);
-        found.map(|(_, place)| place)
+        found.map(|(_, slot)| slot)
     }
 
     /// Adds an entry. The caller must ensure that the key is absent.
-    pub(crate) fn insert(&mut self, hash: u64, place: u32) {
+    pub(crate) fn insert(&mut self, hash: u64, slot: u32) {
         let stripe = &mut self.0[stripe_of(hash)];
         // The load factor stays below 5/8.
         if stripe.used >= (stripe.mask + 1) / 8 * 5 {
@@ -56,12 +52,11 @@ impl Index {
             let entries = old.entries.into_iter().filter(|it| *it != 0);
             entries.for_each(|it| stripe.insert(it));
         }
-        stripe.insert(entry(tag(hash), place));
+        stripe.insert(entry(tag(hash), slot));
     }
 
-    /// Removes the entry for the slot `place`.
-    pub(crate) fn remove(&mut self, hash: u64, place: u32) {
-        self.0[stripe_of(hash)].remove(hash, place);
+    pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
+        self.0[stripe_of(hash)].remove(hash, slot);
     }
 }
 
@@ -84,8 +79,8 @@ impl Stripe {
         self.used += 1;
     }
 
-    fn remove(&mut self, hash: u64, place: u32) {
-        let Some((mut hole, _)) = self.position(hash, |found| found == place) else {
+    fn remove(&mut self, hash: u64, slot: u32) {
+        let Some((mut hole, _)) = self.position(hash, |found| found == slot) else {
             return;
         };
         // Backward-shift deletion: later entries move into the hole, unless that would put them before their home
@@ -117,10 +112,10 @@ impl Stripe {
                 return None;
             }
             if home(entry) == tag
-                && let Some(place) = slot_of_entry(entry)
-                && matches(place)
+                && let Some(slot) = slot_of_entry(entry)
+                && matches(slot)
             {
-                return Some((at, place));
+                return Some((at, slot));
             }
             at = (at + 1) & self.mask;
         }
@@ -132,8 +127,8 @@ impl Stripe {
     }
 
     fn set(&mut self, at: u32, entry: u64) {
-        if let Some(slot) = self.entries.get_mut(at as usize) {
-            *slot = entry;
+        if let Some(cell) = self.entries.get_mut(at as usize) {
+            *cell = entry;
         }
     }
 }
@@ -150,16 +145,13 @@ const fn home(entry: u64) -> u32 {
     (entry >> 32) as u32
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "an entry's lower half, on purpose"
-)]
+#[expect(clippy::cast_possible_truncation, reason = "an entry's lower half")]
 const fn slot_of_entry(entry: u64) -> Option<u32> {
     (entry as u32).checked_sub(1)
 }
 
-fn entry(tag: u32, place: u32) -> u64 {
-    u64::from(tag) << 32 | u64::from(place.saturating_add(1))
+fn entry(tag: u32, slot: u32) -> u64 {
+    u64::from(tag) << 32 | u64::from(slot.saturating_add(1))
 }
 
 #[cfg(test)]

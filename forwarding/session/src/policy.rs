@@ -163,12 +163,8 @@ impl Policy {
 
     /// The routes of the service that matches the destination of `key`, whatever its access policy.
     pub fn routes_to(&self, key: &FlowKey) -> Option<&RouteSet> {
-        match &self
-            .services
-            .find(key.dst.ip, key.protocol, key.dst.port)?
-            .service
-            .route
-        {
+        let found = self.services.find(key.dst.ip, key.protocol, key.dst.port)?;
+        match &found.service.route {
             Route::Hops(routes) => Some(routes),
             Route::Learned | Route::Peers(_) => None,
         }
@@ -176,16 +172,14 @@ impl Policy {
 
     /// Whether a port forward matches the destination of `key`, whatever its access policy.
     pub fn is_forwarded(&self, key: &FlowKey) -> bool {
-        self.services
-            .forwarded_width(key.protocol, key.dst)
-            .is_some()
+        let width = self.services.forwarded_width(key.protocol, key.dst);
+        width.is_some()
     }
 
     /// Whether source NAT should leave this port to a port forward. A forward of all ports reserves none.
     pub fn is_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
-        self.services
-            .forwarded_width(protocol, public)
-            .is_some_and(|width| width < u16::MAX - 1)
+        let width = self.services.forwarded_width(protocol, public);
+        width.is_some_and(|width| width < u16::MAX - 1)
     }
 
     /// Finds the tenant and the service of a first packet.
@@ -210,10 +204,8 @@ impl Policy {
         let firewall_rule = self.firewall.first_match(flow);
         let rule = if let Some(rule) = firewall_rule {
             if let Some(reason) = rule.action.refusal() {
-                return Err(Refusal {
-                    reason,
-                    rule: firewall_rule,
-                });
+                let rule = firewall_rule;
+                return Err(Refusal { reason, rule });
             }
             &rule.label
         } else {
@@ -264,9 +256,7 @@ impl Policy {
 
     /// The rules of a service in order of precedence, with the default last.
     pub fn rules(&self, service: &Name) -> &[Rule] {
-        self.services
-            .named(service)
-            .map_or(&[], |it| it.rules.as_slice())
+        self.service(service).map_or(&[], |it| it.rules.as_slice())
     }
 
     /// The tenant of a sender: the interface's, or else the one with the most specific member prefix that contains
@@ -279,12 +269,10 @@ impl Policy {
 
     /// The SLAs that services require of peer paths.
     pub fn slas(&self) -> impl Iterator<Item = svr::Sla> {
-        self.services
-            .iter()
-            .filter_map(|service| match &service.route {
-                Route::Peers(preference) => preference.sla,
-                Route::Hops(_) | Route::Learned => None,
-            })
+        self.services().filter_map(|service| match &service.route {
+            Route::Peers(preference) => preference.sla,
+            Route::Hops(_) | Route::Learned => None,
+        })
     }
 
     /// The idle timeouts of the narrowest session-type that covers the transport, or else the protocol's defaults.
@@ -292,11 +280,7 @@ impl Policy {
         let by_type = self
             .session_types
             .iter()
-            .flat_map(|kind| {
-                kind.transports
-                    .iter()
-                    .map(move |transport| (transport, kind))
-            })
+            .flat_map(|kind| kind.transports.iter().map(move |it| (it, kind)))
             .filter(|(transport, _)| transport.covers(protocol, port))
             .min_by_key(|(transport, _)| transport.width())
             .map(|(_, kind)| kind.timeouts);

@@ -33,11 +33,7 @@ impl<T> ChunkedVec<T> {
     /// Appends `value`, and returns its permanent index.
     pub(crate) fn push(&mut self, value: T) -> u32 {
         let index = self.len;
-        if let Some(chunk) = self
-            .chunks
-            .last_mut()
-            .filter(|chunk| chunk.len() < CHUNK_LEN)
-        {
+        if let Some(chunk) = self.chunks.last_mut().filter(|it| it.len() < CHUNK_LEN) {
             chunk.push(value);
         } else {
             let mut chunk = Vec::with_capacity(CHUNK_LEN);
@@ -72,7 +68,6 @@ impl<T> Slab<T> {
         }
     }
 
-    /// The number of stored values.
     pub(crate) fn len(&self) -> usize {
         self.cells.len() as usize - self.free.len()
     }

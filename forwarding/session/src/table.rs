@@ -151,14 +151,13 @@ impl SessionTable {
     #[inline]
     pub fn lookup(&self, key: &FlowKey) -> Option<SessionMatch> {
         let entry = self.keys.find(self.hash_key(key), |entry| {
-            let (place, direction) = unpack(entry);
-            self.sessions
-                .get(place)
-                .is_some_and(|session| session.matches(direction, key))
+            let (index, direction) = unpack(entry);
+            let session = self.sessions.get(index);
+            session.is_some_and(|it| it.matches(direction, key))
         })?;
-        let (place, direction) = unpack(entry);
+        let (index, direction) = unpack(entry);
         Some(SessionMatch {
-            slot: Slot(place),
+            slot: Slot(index),
             direction,
         })
     }
@@ -170,18 +169,14 @@ impl SessionTable {
     }
 
     /// The slot with `index`, if it holds a session; see [`SessionTable::slot_count`].
-    pub fn slot_at(&self, place: u32) -> Option<Slot> {
-        self.sessions.get(place).map(|_| Slot(place))
+    pub fn slot_at(&self, index: u32) -> Option<Slot> {
+        self.sessions.get(index).map(|_| Slot(index))
     }
 
     /// Finds a session's slot by its ID.
     pub fn find(&self, id: SessionId) -> Option<Slot> {
-        let found = self.ids.find(self.hash_id(id), |place| {
-            self.sessions
-                .get(place)
-                .is_some_and(|session| session.id() == id)
-        });
-        found.map(Slot)
+        let has_id = |index| self.sessions.get(index).is_some_and(|it| it.id() == id);
+        self.ids.find(self.hash_id(id), has_id).map(Slot)
     }
 
     /// Opens a session. The packet that opens it is counted by a [`SessionTable::touch`] afterwards.
@@ -255,9 +250,7 @@ impl SessionTable {
 
     /// All sessions, in the order of their slots.
     pub fn iter(&self) -> impl Iterator<Item = (Slot, &Session)> {
-        self.sessions
-            .iter()
-            .map(|(place, session)| (Slot(place), session))
+        self.sessions.iter().map(|(index, it)| (Slot(index), it))
     }
 
     /// The number of sessions.
@@ -298,21 +291,19 @@ impl SessionTable {
     }
 
     fn insert(&mut self, session: Session, now: Instant) -> Slot {
-        let (forward, reverse) = (
-            self.hash_key(&session.key(Direction::Forward)),
-            self.hash_key(&session.key(Direction::Reverse)),
-        );
+        let forward = self.hash_key(&session.key(Direction::Forward));
+        let reverse = self.hash_key(&session.key(Direction::Reverse));
         let id = self.hash_id(session.id());
         let deadline = now + session.effective_idle_timeout(&self.limits);
         self.digest.add(session.id(), session.fingerprint());
         self.accounting.add(&session);
         self.hosts.add(session.context().src.ip, 1);
-        let place = self.sessions.insert(session);
-        self.keys.insert(forward, pack(place, Direction::Forward));
-        self.keys.insert(reverse, pack(place, Direction::Reverse));
-        self.ids.insert(id, place);
-        self.wheel.arm(place, deadline, now);
-        Slot(place)
+        let index = self.sessions.insert(session);
+        self.keys.insert(forward, pack(index, Direction::Forward));
+        self.keys.insert(reverse, pack(index, Direction::Reverse));
+        self.ids.insert(id, index);
+        self.wheel.arm(index, deadline, now);
+        Slot(index)
     }
 
     #[inline]
@@ -337,10 +328,10 @@ impl SessionTable {
     }
 }
 
-const fn pack(place: u32, direction: Direction) -> u32 {
+const fn pack(index: u32, direction: Direction) -> u32 {
     match direction {
-        Direction::Forward => place << 1,
-        Direction::Reverse => place << 1 | 1,
+        Direction::Forward => index << 1,
+        Direction::Reverse => index << 1 | 1,
     }
 }
 

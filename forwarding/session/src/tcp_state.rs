@@ -88,12 +88,5 @@ pub const fn next(state: TcpState, direction: Direction, segment: Segment) -> Tc
 
 /// Whether the connection has ended, by an orderly close or a reset.
 pub const fn is_over(state: TcpState) -> bool {
-    match state {
-        TcpState::TimeWait | TcpState::Reset => true,
-        TcpState::SynSent
-        | TcpState::SynReceived
-        | TcpState::Established
-        | TcpState::FinWait(_)
-        | TcpState::Closing => false,
-    }
+    matches!(state, TcpState::TimeWait | TcpState::Reset)
 }

@@ -61,12 +61,8 @@ impl Analysis {
         // The best example comes from the widest class of IPv4 senders.
         let mut regions: Vec<_> = reach.regions().collect();
         regions.sort_by_cached_key(|(sender, _)| {
-            let widest = sender
-                .sources
-                .ranges()
-                .iter()
-                .map(|(first, last)| last - first)
-                .max();
+            let ranges = sender.sources.ranges().iter();
+            let widest = ranges.map(|(first, last)| last - first).max();
             (sender.sample.is_ipv6(), std::cmp::Reverse(widest))
         });
         for (sender, region) in regions {
@@ -88,12 +84,8 @@ impl Analysis {
             };
             if let Some(flow) = example(diagrams, breaking) {
                 let rule = diagrams.leaf(region.rules, flow).rule_position();
-                return AssertionResult::Broken(Box::new(counterexample(
-                    reach,
-                    (sender, region),
-                    flow,
-                    rule,
-                )));
+                let found = counterexample(reach, (sender, region), flow, rule);
+                return AssertionResult::Broken(Box::new(found));
             }
         }
         result
@@ -111,10 +103,8 @@ fn counterexample(
     if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
         key.src.port = u16::try_from(port).unwrap_or(u16::MAX);
     }
-    let (policy, from) = (
-        decider.policy(),
-        crate::pipeline::policy_ingress(sender.interface),
-    );
+    let policy = decider.policy();
+    let from = crate::pipeline::policy_ingress(sender.interface);
     let service = policy.select(&from, &decider.service_key(&key)).service;
     Counterexample {
         ingress: sender.interface.plan.name.clone(),
@@ -135,11 +125,8 @@ fn counterexample(
 pub(super) fn example(diagrams: &Diagrams, set: Node) -> Option<[u128; FIELDS]> {
     let first = diagrams.boxes(set, 1).pop()?;
     let prefer = |set: &RangeSet, values: &[u128]| {
-        values
-            .iter()
-            .copied()
-            .find(|it| set.contains(*it))
-            .or(lowest(set))
+        let found = values.iter().copied().find(|it| set.contains(*it));
+        found.or(lowest(set))
     };
     // The lowest address is often that of a network.
     let host = |set: &RangeSet| {

@@ -59,13 +59,9 @@ pub(super) fn transports(is_ipv4: bool) -> RangeSet {
     } else {
         Protocol::ICMP
     };
-    let port_zero = [Protocol::TCP, Protocol::UDP]
-        .map(|it| transport_key(it, 0))
-        .map(|it| (it, it));
-    let excluded = [Protocol::VRRP, other_icmp]
-        .map(protocol_keys)
-        .into_iter()
-        .chain(port_zero);
+    let port_zero = [Protocol::TCP, Protocol::UDP].map(|it| transport_key(it, 0));
+    let unused = [Protocol::VRRP, other_icmp].map(protocol_keys);
+    let excluded = unused.into_iter().chain(port_zero.map(|it| (it, it)));
     let all = RangeSet::from((protocol_keys(Protocol(1)).0, protocol_keys(Protocol(254)).1));
     all.difference(&excluded.collect())
 }
@@ -74,14 +70,8 @@ pub(super) fn transports(is_ipv4: bool) -> RangeSet {
 pub(super) fn transport_of(key: u128) -> (Protocol, u16) {
     let [.., number, high, low] = key.to_be_bytes();
     let has_port = matches!(Protocol(number), Protocol::TCP | Protocol::UDP);
-    (
-        Protocol(number),
-        if has_port {
-            u16::from_be_bytes([high, low])
-        } else {
-            0
-        },
-    )
+    let port = u16::from_be_bytes([high, low]);
+    (Protocol(number), if has_port { port } else { 0 })
 }
 
 pub(super) fn flow_key(source: IpAddr, destination: IpAddr, transport: u128) -> FlowKey {
@@ -119,19 +109,15 @@ impl Site {
 
     /// Whether at most a default route is configured for `address`.
     pub(super) fn is_unrouted(&self, address: IpAddr) -> bool {
-        let route = self
-            .topology
-            .plan
-            .fib
-            .lookup_with(&self.routing.fib, address);
+        let route = self.decider().lookup(address);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
     }
 
     /// The addresses whose route has next hops, is not a default route and uses no uplink.
     pub(super) fn inner_addresses(&self) -> RangeSet {
-        let (fib, decider) = (&self.topology.plan.fib, self.decider());
+        let decider = self.decider();
         let is_inner = |address| {
-            let route = fib.lookup_with(&self.routing.fib, address);
+            let route = decider.lookup(address);
             route.is_some_and(|it| !it.path.target().hops().is_empty())
                 && !decider.is_external(address)
         };
@@ -143,11 +129,8 @@ impl Site {
     }
 
     fn routed_prefixes(&self) -> impl Iterator<Item = IpNet> {
-        self.topology
-            .plan
-            .fib
-            .iter_with(&self.routing.fib)
-            .map(|it| it.prefix)
+        let routes = self.topology.plan.fib.iter_with(&self.routing.fib);
+        routes.map(|it| it.prefix)
     }
 
     /// The address classes of sources, each with one host address and the position of its 1:1 mapping.
@@ -197,17 +180,14 @@ impl Site {
                     is_learned,
                 );
                 let (_, ranges) = senders.entry(identity).or_insert_with(|| {
-                    let (sample, sources) = (*sample, RangeSet::default());
-                    (
-                        Sender {
-                            interface,
-                            tenant,
-                            sources,
-                            sample,
-                            is_learned,
-                        },
-                        Vec::new(),
-                    )
+                    let sender = Sender {
+                        interface,
+                        tenant,
+                        sources: RangeSet::default(),
+                        sample: *sample,
+                        is_learned,
+                    };
+                    (sender, Vec::new())
                 });
                 ranges.extend_from_slice(sources.ranges());
             }
@@ -231,10 +211,8 @@ impl Site {
         let proxied = interfaces
             .filter_map(|it| nat.interface(it.plan.giid))
             .flat_map(|it| &it.proxied);
-        let mut prefixes: BTreeSet<_> = self
-            .routed_prefixes()
-            .chain(policy.service_prefixes())
-            .collect();
+        let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
+        prefixes.extend(policy.service_prefixes());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
         // What divides the local side of a 1:1 mapping divides its public side too.
         let mut public = Vec::new();
@@ -265,11 +243,8 @@ impl Site {
             tenant: None,
         };
         let mut groups = BTreeMap::<_, (Vec<_>, _)>::new();
-        for (&first, &next) in starts
-            .iter()
-            .zip(starts.iter().skip(1))
-            .filter(|(it, _)| all.contains(**it))
-        {
+        let intervals = starts.iter().zip(starts.iter().skip(1));
+        for (&first, &next) in intervals.filter(|(it, _)| all.contains(**it)) {
             let key = flow_key(sample, seen, first);
             let Selection { service, .. } = policy.select(&anywhere, &key);
             // A forward may translate each port differently, and peers carry no portless protocol.
@@ -282,11 +257,8 @@ impl Site {
                 Some(_) | None => 0,
             };
             let identity = (service.map(|it| (&it.service.name, it.prefix_len)), part);
-            groups
-                .entry(identity)
-                .or_insert((Vec::new(), service))
-                .0
-                .push((first, next - 1));
+            let (keys, _) = groups.entry(identity).or_insert((Vec::new(), service));
+            keys.push((first, next - 1));
         }
         let groups = groups
             .into_values()
@@ -307,24 +279,16 @@ fn transport_boundaries<'a>(
 ) -> BTreeSet<u128> {
     let ported = [Protocol::TCP, Protocol::UDP];
     let mut ranges = all.ranges().to_vec();
-    ranges.extend(
-        ported
-            .into_iter()
-            .chain([Protocol::ICMP, Protocol::ICMPV6])
-            .map(protocol_keys),
-    );
+    ranges.extend(ported.map(protocol_keys));
+    ranges.extend([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys));
     for matched in services {
         if let Some(transport) = matched.transport {
             ranges.extend(transport.keys().ranges());
         }
-        let ports = service_routes(matched.service)
-            .iter()
-            .filter_map(|it| it.target_port);
-        ranges.extend(
-            ports
-                .flat_map(|port| ported.map(|it| transport_key(it, port)))
-                .map(|it| (it, it)),
-        );
+        let routes = service_routes(matched.service).iter();
+        let ports = routes.filter_map(|it| it.target_port);
+        let keys = ports.flat_map(|port| ported.map(|it| transport_key(it, port)));
+        ranges.extend(keys.map(|it| (it, it)));
     }
     ranges
         .into_iter()

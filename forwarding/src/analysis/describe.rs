@@ -1,7 +1,7 @@
 //! Puts the results of the analysis into short sentences.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
 use session::policy::{IPV4, Range, RangeSet, address_key, key_address, protocol_keys};
@@ -91,10 +91,8 @@ impl Vocabulary {
     fn object(&self, change: &Change) -> String {
         let Change { flows, target, .. } = change;
         let is_ipv4 = flows.destinations.intersects_range(IPV4);
-        let (included, others) = (
-            protocols(&flows.transports),
-            transports(is_ipv4).difference(&flows.transports),
-        );
+        let included = protocols(&flows.transports);
+        let others = transports(is_ipv4).difference(&flows.transports);
         let mut what = match protocols(&others) {
             excluded if excluded.is_empty() => "all traffic".to_owned(),
             excluded if excluded.len() < included.len() => {
@@ -102,16 +100,10 @@ impl Vocabulary {
             }
             _ => list(&included),
         };
-        if !RangeSet::from((1, u16::MAX.into()))
-            .difference(&flows.source_ports)
-            .is_empty()
-        {
-            let ports: Vec<_> = flows
-                .source_ports
-                .ranges()
-                .iter()
-                .map(|it| span(*it))
-                .collect();
+        let all_ports = RangeSet::from((1, u16::MAX.into()));
+        if !all_ports.difference(&flows.source_ports).is_empty() {
+            let ranges = flows.source_ports.ranges().iter();
+            let ports: Vec<_> = ranges.map(|it| span(*it)).collect();
             what = format!("{what} from port {}", list(&ports));
         }
         let exact = || list(&self.items(&flows.destinations, &RangeSet::default()));
@@ -166,12 +158,8 @@ impl Vocabulary {
             }
         }
         let joined = rest.union(gaps);
-        for &range in joined
-            .ranges()
-            .iter()
-            .filter(|it| rest.intersects_range(**it))
-            .take(RANGES)
-        {
+        let ranges = joined.ranges().iter();
+        for &range in ranges.filter(|it| rest.intersects_range(**it)).take(RANGES) {
             let part = rest.intersection(&range.into());
             let Some(((first, _), (_, last))) = part.ranges().first().zip(part.ranges().last())
             else {
@@ -196,22 +184,17 @@ impl Vocabulary {
     pub fn flow(&self, example: &Counterexample) -> String {
         let key = example.key;
         let end = |it: Endpoint| {
-            let named = self
-                .names
-                .iter()
-                .find(|(set, _)| set.contains(address_key(it.ip)));
+            let mut all = self.names.iter();
+            let named = all.find(|(set, _)| set.contains(address_key(it.ip)));
             match (named, it.port) {
                 (Some((_, name)), 0) => name.clone(),
                 (Some((_, name)), port) => format!("port {port} of {name}"),
                 (None, 0) => it.ip.to_string(),
-                (None, port) => std::net::SocketAddr::new(it.ip, port).to_string(),
+                (None, port) => SocketAddr::new(it.ip, port).to_string(),
             }
         };
-        let tenant = example
-            .tenant
-            .as_ref()
-            .map(|it| format!("tenant {it}, "))
-            .unwrap_or_default();
+        let tenant = example.tenant.as_ref().map(|it| format!("tenant {it}, "));
+        let tenant = tenant.unwrap_or_default();
         format!(
             "{} from {} ({tenant}interface {}) to {}{}",
             protocol_name(key.protocol),
@@ -228,10 +211,7 @@ fn translation(target: Target) -> String {
         Target::PLAIN | Target::Router => String::new(),
         Target::Host(Translation::Fixed(address), None) => format!(", forwarded to {address}"),
         Target::Host(Translation::Fixed(address), Some(port)) => {
-            format!(
-                ", forwarded to {}",
-                std::net::SocketAddr::new(address, port)
-            )
+            format!(", forwarded to {}", SocketAddr::new(address, port))
         }
         Target::Host(Translation::Mapped { local, .. }, None) => format!(", mapped to {local}"),
         Target::Host(_, Some(port)) => format!(", forwarded to port {port}"),
@@ -267,19 +247,15 @@ fn subnets(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
 /// One item for each protocol or range of ports, such as `ping`, `UDP`, `TCP 80-90` or `TCP (not 25)`.
 fn protocols(keys: &RangeSet) -> Vec<String> {
     let mut items = Vec::new();
-    for protocol in (1..=254)
-        .map(Protocol)
-        .filter(|it| keys.intersects_range(protocol_keys(*it)))
-    {
-        let (name, own) = (
-            protocol_name(protocol),
-            keys.intersection(&protocol_keys(protocol).into()),
-        );
+    let all = (1..=254).map(Protocol);
+    for protocol in all.filter(|it| keys.intersects_range(protocol_keys(*it))) {
+        let name = protocol_name(protocol);
+        let own = keys.intersection(&protocol_keys(protocol).into());
         let (first, last) = protocol_keys(protocol);
         let others = RangeSet::from((first + 1, last)).difference(&own);
         let spans = |set: &RangeSet| -> Vec<_> {
-            set.ranges()
-                .iter()
+            let ranges = set.ranges().iter();
+            ranges
                 .map(|it| span((it.0 - first, it.1 - first)))
                 .collect()
         };

@@ -278,13 +278,11 @@ impl Diagrams {
         }
         let edges = edges.into();
         let next = Node(u32::try_from(self.branches.len()).unwrap_or(LEAF));
-        *self
-            .unique
-            .entry(Branch { field, edges })
-            .or_insert_with_key(|branch| {
-                self.steps += branch.edges.len() + 2;
-                self.branches.push(branch.clone());
-                next
-            })
+        let entry = self.unique.entry(Branch { field, edges });
+        *entry.or_insert_with_key(|branch| {
+            self.steps += branch.edges.len() + 2;
+            self.branches.push(branch.clone());
+            next
+        })
     }
 }

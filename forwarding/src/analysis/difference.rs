@@ -71,11 +71,8 @@ impl Analysis {
         let (before, after) = (access(diagrams, old, new), access(diagrams, new, old));
         let (old_tenants, new_tenants) = (tenants(old), tenants(new));
         // On an uplink, a source that moves into or out of the site changes only what counts as spoofed.
-        let moved = old
-            .inner
-            .difference(&new.inner)
-            .union(&new.inner.difference(&old.inner));
-        let moved = diagrams.sent_by(&moved);
+        let left = old.inner.difference(&new.inner);
+        let moved = diagrams.sent_by(&left.union(&new.inner.difference(&old.inner)));
         let hostless = diagrams.sent_by(&old.site.hostless().union(&new.site.hostless()));
         let moved = diagrams.first_of(&[moved, hostless]);
         let mut changes = Vec::new();
@@ -155,17 +152,12 @@ fn changed(diagrams: &mut Diagrams, was: Access, is: Access) -> [(ChangeKind, No
     let kept = diagrams.restrict(was.allowed, is.allowed);
     let [was_partial, is_partial] = [was, is].map(|it| diagrams.restrict(kept, it.denied));
     [
-        (ChangeKind::Gains, diagrams.without(is.allowed, was.allowed)),
-        (ChangeKind::Loses, diagrams.without(was.allowed, is.allowed)),
-        (
-            ChangeKind::GainsOtherPaths,
-            diagrams.without(was_partial, is_partial),
-        ),
-        (
-            ChangeKind::LosesSomePaths,
-            diagrams.without(is_partial, was_partial),
-        ),
+        (ChangeKind::Gains, is.allowed, was.allowed),
+        (ChangeKind::Loses, was.allowed, is.allowed),
+        (ChangeKind::GainsOtherPaths, was_partial, is_partial),
+        (ChangeKind::LosesSomePaths, is_partial, was_partial),
     ]
+    .map(|(kind, flows, except)| (kind, diagrams.without(flows, except)))
 }
 
 /// The access that `reach` gives, as far as it can be compared with `other`.
@@ -204,11 +196,8 @@ fn access<'a>(
 fn tenants<'a>(reach: &Reach<'a>) -> Tenants<'a> {
     let mut all = Tenants::new();
     for sender in &reach.senders {
-        let sources = all
-            .entry(&sender.interface.plan.name)
-            .or_default()
-            .entry(sender.tenant)
-            .or_default();
+        let by_tenant = all.entry(&sender.interface.plan.name).or_default();
+        let sources = by_tenant.entry(sender.tenant).or_default();
         *sources = sources.union(&sender.sources);
     }
     all
@@ -216,10 +205,8 @@ fn tenants<'a>(reach: &Reach<'a>) -> Tenants<'a> {
 
 /// Whether `interface` receives from the addresses that have no route of their own.
 fn is_uplink(reach: &Reach<'_>, interface: &Name) -> bool {
-    let mut senders = reach
-        .senders
-        .iter()
-        .filter(|it| it.interface.plan.name == *interface);
+    let senders = reach.senders.iter();
+    let mut senders = senders.filter(|it| it.interface.plan.name == *interface);
     senders.any(|it| {
         reach.site.is_unrouted(it.sample) || reach.site.decider().is_uplink(it.interface.plan.giid)
     })

@@ -11,7 +11,7 @@ use types::{DropReason, Endpoint, FlowKey, Name};
 
 use super::assertion::example;
 use super::classes::{Destination, Sender, family, lowest, service_routes, transport_of};
-use super::diagram::{FlowBox, Node};
+use super::diagram::FlowBox;
 use super::reach::Reach;
 use super::target::{Target, Translation};
 use super::{Analysis, Site};
@@ -95,11 +95,8 @@ struct ServiceUse<'a> {
 
 impl<'a> Observations<'a> {
     pub(super) fn note_destination(&mut self, site: &Site, destination: &Destination<'a>) {
-        let denying: Vec<_> = destination
-            .services
-            .iter()
-            .filter(|it| denials(it.service).next().is_some())
-            .collect();
+        let mut denying: Vec<_> = destination.services.iter().collect();
+        denying.retain(|it| denials(it.service).next().is_some());
         for (transports, matched) in &destination.groups {
             let Some(matched) = matched else {
                 continue;
@@ -107,10 +104,8 @@ impl<'a> Observations<'a> {
             let families = &mut self.usage_of(matched.service).families;
             families.0 |= destination.sample.is_ipv4();
             families.1 |= destination.sample.is_ipv6();
-            for wider in denying
-                .iter()
-                .filter(|it| it.service.name != matched.service.name)
-            {
+            let name = &matched.service.name;
+            for wider in denying.iter().filter(|it| it.service.name != *name) {
                 let keys = wider
                     .transport
                     .map_or_else(RangeSet::all, session::policy::Transport::keys);
@@ -123,11 +118,8 @@ impl<'a> Observations<'a> {
                 if keys.intersects(transports) && !(is_internet && is_inner) {
                     let is_about_ports = !transports.difference(&keys).is_empty();
                     self.usage_of(wider.service);
-                    self.overlaps.insert((
-                        &matched.service.name,
-                        &wider.service.name,
-                        is_about_ports,
-                    ));
+                    let overlap = (name, &wider.service.name, is_about_ports);
+                    self.overlaps.insert(overlap);
                 }
             }
         }
@@ -176,10 +168,8 @@ impl<'a> Observations<'a> {
 /// The positions of the access entries of `service` that deny on purpose. The default entry counts if no entry allows
 /// anything.
 fn denials(service: &Service) -> impl Iterator<Item = usize> {
-    let (is_closed, entries) = (
-        service.rules.iter().all(|it| !it.allows),
-        service.access.rules().len(),
-    );
+    let is_closed = service.rules.iter().all(|it| !it.allows);
+    let entries = service.access.rules().len();
     (0..entries + usize::from(is_closed)).filter(|it| !service.access.allows(*it))
 }
 
@@ -194,10 +184,10 @@ impl Analysis {
             *sources = sources.union(&sender.sources);
         }
         let Observations { services, overlaps } = &reach.observations;
-        for (name, used) in services
+        let reachable = services
             .iter()
-            .filter(|(_, it)| it.families != (false, false))
-        {
+            .filter(|(_, it)| it.families != (false, false));
+        for (name, used) in reachable {
             let service = (*name).clone();
             all.extend(used.shadowed_entries(&tenants));
             if let Some((from, to)) = used.joins {
@@ -230,10 +220,8 @@ impl Analysis {
     fn unused_rules(&mut self, reach: &Reach<'_>) -> BTreeSet<Finding> {
         let rules = reach.site.decider().policy().firewall().rules();
         let [delivering, deciding] = [true, false].map(|needs_path| {
-            let regions = reach
-                .regions
-                .iter()
-                .filter(|it| it.outcome.is_deliverable || !needs_path);
+            let regions = reach.regions.iter();
+            let regions = regions.filter(|it| it.outcome.is_deliverable || !needs_path);
             let nodes = regions
                 .map(|it| self.diagrams.restrict(it.rules, it.flows))
                 .collect();
@@ -244,15 +232,12 @@ impl Analysis {
             if findings.len() == MAX_EXPLAINED_RULES {
                 break;
             } else if !deciding.contains(&position) {
-                findings.insert(
-                    match self.first_shadow(reach, rule).and_then(|it| rules.get(it)) {
-                        Some(by) => Finding::ShadowedRule {
-                            rule: rule.number,
-                            by: by.number,
-                        },
-                        None => Finding::UnmatchedRule(rule.number),
-                    },
-                );
+                let shadow = self.first_shadow(reach, rule).and_then(|it| rules.get(it));
+                let rule = rule.number;
+                findings.insert(match shadow.map(|it| it.number) {
+                    Some(by) => Finding::ShadowedRule { rule, by },
+                    None => Finding::UnmatchedRule(rule),
+                });
             } else if rule.action == Action::Allow && !delivering.contains(&position) {
                 // An earlier rule may have taken all the flows that do have a path.
                 findings.insert(Finding::UndeliverableRule(rule.number));
@@ -298,14 +283,10 @@ impl Analysis {
     /// The position of an earlier rule that decides one of the flows that `rule` matches.
     fn first_shadow(&mut self, reach: &Reach<'_>, rule: &FirewallRule) -> Option<usize> {
         reach.regions().find_map(|(sender, region)| {
-            let flows: Node = region.matching(
-                &mut self.diagrams,
-                sender,
-                (&rule.conditions, region.outcome.target),
-            );
-            self.diagrams
-                .leaf(region.rules, example(&self.diagrams, flows)?)
-                .rule_position()
+            let conditions = (&rule.conditions, region.outcome.target);
+            let flows = region.matching(&mut self.diagrams, sender, conditions);
+            let flow = example(&self.diagrams, flows)?;
+            self.diagrams.leaf(region.rules, flow).rule_position()
         })
     }
 }
@@ -326,11 +307,8 @@ fn missed_target(
     let is_missed = if destination.matches(address_key(address)) {
         !transports.contains(transport_key(protocol, target.port))
     } else {
-        flows
-            .destinations
-            .ranges()
-            .iter()
-            .any(|(first, _)| destination.matches(*first))
+        let mut ranges = flows.destinations.ranges().iter();
+        ranges.any(|(first, _)| destination.matches(*first))
     };
     (names_ports && is_missed).then_some(target)
 }
@@ -345,12 +323,7 @@ impl ServiceUse<'_> {
     }
 
     fn shadowed_entries(&self, tenants: &BTreeMap<Option<&Name>, RangeSet>) -> Vec<Finding> {
-        let Service {
-            name,
-            access,
-            rules,
-            ..
-        } = self.service;
+        let (access, rules) = (&self.service.access, &self.service.rules);
         let entries = access.rules();
         if entries.iter().all(|it| it.allow) || entries.iter().all(|it| !it.allow) {
             return Vec::new();
@@ -364,11 +337,8 @@ impl ServiceUse<'_> {
                     continue;
                 }
                 let wanted = entry.sources(*tenant).intersection(&sources);
-                let mut earlier = parts
-                    .iter()
-                    .zip(rules)
-                    .take(position)
-                    .filter(|_| !wanted.is_empty());
+                let earlier = parts.iter().zip(rules).take(position);
+                let mut earlier = earlier.filter(|_| !wanted.is_empty());
                 let opposite =
                     earlier.find(|(part, by)| by.allows != entry.allow && part.intersects(&wanted));
                 outranked.extend(opposite.map(|(_, by)| (position, by)));
@@ -380,7 +350,7 @@ impl ServiceUse<'_> {
         let finding = |(position, by): (usize, &session::policy::Rule)| {
             let entry = rules.get(position)?.text.clone();
             Some(Finding::ShadowedEntry {
-                service: name.clone(),
+                service: self.service.name.clone(),
                 entry,
                 by: by.text.clone(),
             })
@@ -398,10 +368,8 @@ impl ServiceUse<'_> {
     ) -> Option<Finding> {
         let access = &self.service.access;
         let specificity = |entry: &session::policy::AccessRule| {
-            (
-                entry.prefix.map(|it| it.prefix_len()),
-                entry.tenant.as_ref().map(|it| it.as_str().len()),
-            )
+            let tenant_len = entry.tenant.as_ref().map(|it| it.as_str().len());
+            (entry.prefix.map(|it| it.prefix_len()), tenant_len)
         };
         tenants.iter().find_map(|(tenant, sources)| {
             let (sources, parts) = (self.senders(sources), access.partition(*tenant));

@@ -88,11 +88,8 @@ impl Analysis {
             observations: Observations::default(),
         };
         for service in &site.local_services {
-            builder
-                .local_services
-                .entry(service.address)
-                .or_default()
-                .push(service);
+            let entry = builder.local_services.entry(service.address);
+            entry.or_default().push(service);
         }
         let senders = site.senders();
         let mut cells = vec![Cells::new(); senders.len()];
@@ -139,16 +136,11 @@ impl<'a> Builder<'a, '_> {
                 by_transport.insert(transports.clone(), addresses.to_vec());
             }
         };
-        let (own, mut local) = (
-            self.site.topology.own_address(destination.sample),
-            Vec::new(),
-        );
+        let own = self.site.topology.own_address(destination.sample);
+        let mut local = Vec::new();
         for (transports, service) in &destination.groups {
-            let key = flow_key(
-                sender.sample,
-                destination.sample,
-                lowest(transports).unwrap_or_default(),
-            );
+            let transport = lowest(transports).unwrap_or_default();
+            let key = flow_key(sender.sample, destination.sample, transport);
             if own.is_some() && !self.site.decider().policy().is_forwarded(&key) {
                 local.extend_from_slice(transports.ranges());
                 continue;
@@ -164,12 +156,8 @@ impl<'a> Builder<'a, '_> {
             }
         }
         if let Some(own) = own {
-            self.add_local(
-                sender,
-                (destination.sample, own),
-                local.into_iter().collect(),
-                add,
-            );
+            let transports = local.into_iter().collect();
+            self.add_local(sender, (destination.sample, own), transports, add);
         }
     }
 
@@ -177,11 +165,8 @@ impl<'a> Builder<'a, '_> {
     fn deliveries(&self, selection: Selection<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
         let decider = self.site.decider();
         let seen = decider.service_key(key);
-        let mut egresses: Vec<_> = decider
-            .egresses(selection, &seen)
-            .into_iter()
-            .map(Some)
-            .collect();
+        let configured = decider.egresses(selection, &seen);
+        let mut egresses: Vec<_> = configured.into_iter().map(Some).collect();
         let follows_fib = selection.service.is_none_or(|it| {
             let mut routes = service_routes(it.service).iter();
             it.service.route == Route::Learned
@@ -189,21 +174,17 @@ impl<'a> Builder<'a, '_> {
         });
         let may_learn =
             follows_fib && !self.site.learning.is_empty() && self.site.is_unrouted(seen.dst.ip);
-        let learned = self
-            .site
-            .learning
-            .iter()
-            .filter(|_| may_learn)
-            .map(|&interface| Egress {
-                route: None,
-                hop: Hop {
-                    interface,
-                    neighbor: seen.dst.ip,
-                },
-                destination: seen.dst,
-                pool: None,
-                is_live: true,
-            });
+        let learning = self.site.learning.iter().filter(|_| may_learn);
+        let learned = learning.map(|&interface| Egress {
+            route: None,
+            hop: Hop {
+                interface,
+                neighbor: seen.dst.ip,
+            },
+            destination: seen.dst,
+            pool: None,
+            is_live: true,
+        });
         if selection.service.is_some() {
             egresses.extend(learned.clone().map(Some));
         }
@@ -269,12 +250,10 @@ impl<'a> Builder<'a, '_> {
         let admitted = delivery
             .service()
             .map(|it| self.admitted(&it.access, sender.tenant));
+        let egress = delivery.egress.map(|it| it.hop.interface);
         let outcome = Outcome {
             target: Target::Host(address, Some(translated.port).filter(|it| *it != seen.port)),
-            egress: delivery
-                .egress
-                .map(|it| it.hop.interface)
-                .filter(|_| self.has_egress_conditions),
+            egress: egress.filter(|_| self.has_egress_conditions),
             is_deliverable: path.is_ok() && delivery.drop_reason.is_none(),
             default: admitted.unwrap_or(Node::NONE),
         };
@@ -299,28 +278,20 @@ impl<'a> Builder<'a, '_> {
             default: default.unwrap_or(Node::NONE),
         };
         let ingress = interface_key(Some(sender.interface.plan.giid));
-        for service in self
-            .local_services
-            .get(&address)
-            .cloned()
-            .unwrap_or_default()
-        {
+        let services = self.local_services.get(&address).cloned();
+        for service in services.unwrap_or_default() {
             let is_offered = service.interfaces.contains(ingress);
             if is_offered || !service.yields_elsewhere {
                 let default = is_offered.then(|| self.admitted(&service.access, sender.tenant));
-                add(
-                    outcome(default),
-                    &transports.intersection(&service.transports),
-                );
+                let taken = transports.intersection(&service.transports);
+                add(outcome(default), &taken);
                 transports = transports.difference(&service.transports);
             }
         }
         let home = self.site.topology.interface(own.port);
         if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.accept_mode) {
-            let ping = [Protocol::ICMP, Protocol::ICMPV6]
-                .map(protocol_keys)
-                .into_iter()
-                .collect();
+            let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys);
+            let ping = icmp.into_iter().collect();
             let exposure = self.site.decider().check_exposure(sender.interface, own);
             let default = exposure.map_or(Node::NONE, |()| Node::ALL);
             add(outcome(Some(default)), &transports.intersection(&ping));
@@ -333,10 +304,8 @@ impl<'a> Builder<'a, '_> {
     fn admitted(&mut self, access: &'a Access, tenant: Option<&'a Name>) -> Node {
         *self.admitted.entry((access, tenant)).or_insert_with(|| {
             let parts = access.partition(tenant);
-            let allowed = parts
-                .iter()
-                .enumerate()
-                .filter(|(position, _)| access.allows(*position));
+            let numbered = parts.iter().enumerate();
+            let allowed = numbered.filter(|(position, _)| access.allows(*position));
             self.diagrams
                 .sent_by(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
         })
@@ -356,20 +325,14 @@ impl<'a> Builder<'a, '_> {
             .collect();
         for (outcome, by_transport) in cells {
             let boxes = by_transport.into_iter().map(|(transports, destinations)| {
-                let sets = [
-                    &destinations.into_iter().collect(),
-                    &transports,
-                    &sender.sources,
-                    &ports,
-                ];
+                let destinations: RangeSet = destinations.into_iter().collect();
+                let sets = [&destinations, &transports, &sender.sources, &ports];
                 self.diagrams.product(sets.map(Some), Node::ALL)
             });
             let boxes: Vec<_> = boxes.collect();
             let flows = self.diagrams.first_of(&boxes);
-            let rules = rules
-                .get(&(outcome.target, outcome.egress))
-                .copied()
-                .unwrap_or(Node::NONE);
+            let rules = rules.get(&(outcome.target, outcome.egress));
+            let rules = rules.copied().unwrap_or(Node::NONE);
             let allowed = if outcome.is_deliverable {
                 let matched = self.diagrams.restrict(rules, flows);
                 let default = self.diagrams.restrict(flows, outcome.default);
@@ -399,17 +362,15 @@ impl<'a> Builder<'a, '_> {
                 && rule.conditions.egress.matches(interface_key(egress))
         });
         let positions = applicable.clone().map(|(position, _)| position).collect();
-        *self
-            .rule_lists
-            .entry((target, positions))
-            .or_insert_with(|| {
-                let nodes = applicable.map(|(position, rule)| {
-                    let leaf = Node::rule(position, rule.action == Action::Allow);
-                    target.matching(self.diagrams, &rule.conditions, leaf)
-                });
-                let nodes: Vec<_> = nodes.collect();
-                self.diagrams.first_of(&nodes)
-            })
+        let entry = self.rule_lists.entry((target, positions));
+        *entry.or_insert_with(|| {
+            let nodes = applicable.map(|(position, rule)| {
+                let leaf = Node::rule(position, rule.action == Action::Allow);
+                target.matching(self.diagrams, &rule.conditions, leaf)
+            });
+            let nodes: Vec<_> = nodes.collect();
+            self.diagrams.first_of(&nodes)
+        })
     }
 }
 
@@ -430,10 +391,9 @@ impl Region {
         sender: &Sender<'_>,
         (conditions, view): (&session::policy::FlowMatch, Target),
     ) -> Node {
+        let egress = interface_key(self.outcome.egress);
         let applies = conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
-            && conditions
-                .egress
-                .matches(interface_key(self.outcome.egress));
+            && conditions.egress.matches(egress);
         if !applies || !diagrams.spend(STEPS_PER_CLASS) {
             return Node::NONE;
         }

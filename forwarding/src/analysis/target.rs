@@ -44,10 +44,8 @@ impl Target {
         conditions: &FlowMatch,
         leaf: Node,
     ) -> Node {
-        let (mut destinations, mut transports) = (
-            conditions.destination.to_set(),
-            conditions.transport.to_set(),
-        );
+        let mut destinations = conditions.destination.to_set();
+        let mut transports = conditions.transport.to_set();
         if let Self::Host(address, port) = self {
             destinations = address.original(destinations);
             if let Some(port) = port {
@@ -55,10 +53,8 @@ impl Target {
             }
         }
         let (sources, ports) = (conditions.source.to_set(), conditions.source_port.to_set());
-        diagrams.product(
-            [&destinations, &transports, &sources, &ports].map(Some),
-            leaf,
-        )
+        let sets = [&destinations, &transports, &sources, &ports];
+        diagrams.product(sets.map(Some), leaf)
     }
 }
 
@@ -72,11 +68,8 @@ impl Translation {
             Self::Mapped { remote, local } => {
                 let [from, to] = [local, remote].map(|it| address_key(it.network()));
                 let inside = translated.intersection(&RangeSet::of_prefixes([local]));
-                inside
-                    .ranges()
-                    .iter()
-                    .map(|(first, last)| (first - from + to, last - from + to))
-                    .collect()
+                let shift = |(first, last): &(u128, u128)| (first - from + to, last - from + to);
+                inside.ranges().iter().map(shift).collect()
             }
         }
     }

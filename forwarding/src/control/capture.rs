@@ -73,9 +73,8 @@ impl Capture {
     pub fn start(data_plane: &Handle, options: CaptureOptions) -> Result<Self, CaptureError> {
         let (context, clock) = (Arc::clone(&data_plane.0), data_plane.0.factory.clock);
         let tap = Arc::new(Tap::new(options.clone()));
-        if context
-            .shared
-            .tap
+        let slot = &context.shared.tap;
+        if slot
             .compare_and_swap(&None::<Arc<Tap>>, Some(Arc::clone(&tap)))
             .is_some()
         {
@@ -85,25 +84,17 @@ impl Capture {
             read_at: clock.now(),
             ..Output::default()
         }));
-        let first = context
-            .running_plan
-            .load()
-            .topology
-            .interfaces
-            .first()
-            .map(|it| it.plan.giid);
+        let topology = Arc::clone(&context.running_plan.load().topology);
+        let first = topology.interfaces.first().map(|it| it.plan.giid);
         let first = options.interface.or(first).unwrap_or(Giid(0));
         let unix_offset_ns = clock
             .unix_millis()
             .saturating_mul(1_000_000)
             .wrapping_sub(now_ns());
+        let name = interface_name(&context, first);
         let mut collector = Collector {
             deadline: clock.now() + options.duration,
-            file: CaptureFile::new(
-                options,
-                unix_offset_ns,
-                (first, &interface_name(&context, first)),
-            ),
+            file: CaptureFile::new(options, unix_offset_ns, (first, &name)),
             output: Arc::clone(&output),
             kernel: None,
             place: None,
@@ -167,11 +158,8 @@ impl Collector {
     fn start_fast_path(&mut self) -> Result<(), LoadError> {
         let options = &self.tap.options;
         // The fast path drops nothing.
-        let fast_path = self
-            .context
-            .shared
-            .fast_path()
-            .filter(|_| !options.only_dropped);
+        let fast_path = self.context.shared.fast_path();
+        let fast_path = fast_path.filter(|_| !options.only_dropped);
         self.kernel = fast_path.map(FastPath::capture).transpose()?;
         match &mut self.kernel {
             Some(kernel) if options.interface.is_none() => {

@@ -115,20 +115,14 @@ impl PreparedDevices {
     pub(crate) fn is_up_to_date(&self, devices: &dyn Devices, plan: &Plan) -> bool {
         let mut seen = HashMap::default();
         let mut all = plan.interfaces.iter().zip(&self.devices);
-        all.all(
-            |(interface, device)| match self.errors.get(&interface.giid) {
-                None => {
-                    *seen
-                        .entry(&interface.device)
-                        .or_insert_with(|| devices.lookup(interface))
-                        == Some(*device)
-                }
-                Some(why) => {
-                    let now = devices.prepare(interface);
-                    now.is_err_and(|error| error.to_string() == *why)
-                }
-            },
-        )
+        all.all(|(interface, device)| {
+            if let Some(why) = self.errors.get(&interface.giid) {
+                let now = devices.prepare(interface);
+                return now.is_err_and(|error| error.to_string() == *why);
+            }
+            let entry = seen.entry(&interface.device);
+            *entry.or_insert_with(|| devices.lookup(interface)) == Some(*device)
+        })
     }
 }
 

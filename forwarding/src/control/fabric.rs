@@ -20,10 +20,8 @@ pub struct FabricHandle<'a>(pub(super) &'a Arc<Context>);
 impl FabricHandle<'_> {
     /// Connects the fabric and starts its thread, so that the nodes can use each other's links. Call it once.
     pub fn join(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
-        self.0
-            .shared
-            .fabric
-            .connect(plan, self.0.factory.clock.now())?;
+        let now = self.0.factory.clock.now();
+        self.0.shared.fabric.connect(plan, now)?;
         let agent = FabricAgent::new(Arc::clone(self.0), plan.links.len());
         subsystem.spawn_thread("fabric", move |shutdown| agent.run(&shutdown))
     }

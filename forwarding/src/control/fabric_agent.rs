@@ -101,7 +101,7 @@ impl FabricAgent {
                 // Poll first: a received frame may be for an interface that uses its own link again.
                 continue;
             }
-            for (place, link) in channel.links.iter().enumerate() {
+            for (index, link) in channel.links.iter().enumerate() {
                 for _ in 0..BATCH {
                     let Ok((length, from)) = link.socket.recv_from(&mut buffer) else {
                         break;
@@ -109,7 +109,7 @@ impl FabricAgent {
                     let datagram = buffer.get(..length).filter(|_| from == link.remote);
                     match datagram.map(|datagram| channel.codec.decode(datagram)) {
                         Some(Ok((mark, message))) if self.seen.is_new(mark) => {
-                            self.handle_message(message, place, channel);
+                            self.handle_message(message, index, channel);
                         }
                         Some(Ok(_) | Err(_)) | None => self.count_drops(DropReason::NotForUs, 1),
                     }
@@ -140,14 +140,14 @@ impl FabricAgent {
         }
     }
 
-    fn handle_message(&mut self, message: Message<'_>, place: usize, channel: &PeerChannel) {
+    fn handle_message(&mut self, message: Message<'_>, index: usize, channel: &PeerChannel) {
         let now = self.now();
         match message {
             Message::LinkSharing {
                 terms,
                 receives_peer,
             } => {
-                self.choice.on_keepalive(channel, place, receives_peer, now);
+                self.choice.on_keepalive(channel, index, receives_peer, now);
                 let before = self.peer_terms.replace((terms.clone(), now));
                 if before.is_none_or(|(before, _)| before != terms) {
                     self.poll_links(channel, now);
@@ -173,11 +173,8 @@ impl FabricAgent {
         let stage = match (relay_reason, self.lent.get(&interface)) {
             (RelayReason::Session, _) => Stage::FromPeer,
             (RelayReason::Link, Some(&(device, vlan))) => {
-                if self
-                    .senders
-                    .get(&device)
-                    .is_some_and(|it| it.user != interface)
-                {
+                let sender = self.senders.get(&device);
+                if sender.is_some_and(|it| it.user != interface) {
                     self.flush();
                 }
                 if let Some(Sender {
@@ -204,10 +201,10 @@ impl FabricAgent {
         for sender in self.senders.values_mut() {
             if let Ok(port) = &mut sender.port {
                 let flushed = port.flush();
-                let lane = self.context.shared.fabric.interface_usage(sender.user);
-                lane.counters.tx_packets.add(flushed.packets);
-                lane.counters.tx_bytes.add(flushed.bytes);
-                lane.counters.tx_drops.add(flushed.refused + flushed.down);
+                let usage = self.context.shared.fabric.interface_usage(sender.user);
+                usage.counters.tx_packets.add(flushed.packets);
+                usage.counters.tx_bytes.add(flushed.bytes);
+                usage.counters.tx_drops.add(flushed.refused + flushed.down);
                 refused += flushed.refused;
                 down += flushed.down;
             }
@@ -290,13 +287,11 @@ impl FabricAgent {
                 && *carriers
                     .entry(device.ifindex)
                     .or_insert_with(|| inner.devices.link_state(&interface.plan).oper_up);
+            let is_unreachable = inner.shared.fabric.peer_unreachable.lock().contains(&id);
             let facts = NegotiationInputs {
                 part: parts[interface.plan.group],
                 groups,
-                link: match (
-                    has_link,
-                    inner.shared.fabric.peer_unreachable.lock().contains(&id),
-                ) {
+                link: match (has_link, is_unreachable) {
                     (true, false) => LocalLinkState::Up,
                     (true, true) => LocalLinkState::PeerUnreachable,
                     (false, _) => LocalLinkState::Down,
@@ -379,11 +374,8 @@ impl FabricAgent {
             let whole = (&*frame, Offload::None);
             let fabric = &self.context.shared.fabric;
             // A lost announcement is repeated at a later poll.
-            let _lost = fabric.send_to_peer(
-                (RelayReason::Link, interface.plan.giid),
-                whole,
-                &mut self.datagram,
-            );
+            let purpose = (RelayReason::Link, interface.plan.giid);
+            let _lost = fabric.send_to_peer(purpose, whole, &mut self.datagram);
         }
     }
 }

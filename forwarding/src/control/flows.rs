@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use types::{DropReason, SessionId};
 
 use crate::control::context::Context;
@@ -29,19 +28,13 @@ pub struct FlowsHandle<'a>(pub(super) &'a Context);
 impl FlowsHandle<'_> {
     /// Evaluates the first packet of a flow. Waits up to three seconds for an unknown next hop.
     pub async fn trace(self, query: &TraceQuery) -> Result<Trace, Stopped> {
+        let is_resolving = |it: &Trace| matches!(it.next_hop, Some((_, NextHopState::Resolving)));
         let mut pauses = RESOLUTION_PAUSES_MS.into_iter();
         loop {
             let trace = self.ask_owner(query).await?;
             match (trace, pauses.next()) {
                 // No shard claims the flow if a commit moves it between two of their answers.
-                (
-                    None
-                    | Some(Trace {
-                        next_hop: Some((_, NextHopState::Resolving)),
-                        ..
-                    }),
-                    Some(pause),
-                ) => {
+                (trace, Some(pause)) if trace.as_ref().is_none_or(is_resolving) => {
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }
                 (Some(mut trace), _) => {
@@ -51,7 +44,7 @@ impl FlowsHandle<'_> {
                     }
                     return Ok(trace);
                 }
-                (None, None) => return Err(Stopped),
+                (None, _) => return Err(Stopped),
             }
         }
     }
@@ -60,9 +53,7 @@ impl FlowsHandle<'_> {
         let _no_resharding = self.0.reshard_lock.read().await;
         let mut answers = Vec::new();
         for worker in &self.0.pool.load_full().workers {
-            let (reply, answer) = oneshot::channel();
-            worker.send(Command::Trace(query.clone(), reply)).await?;
-            answers.extend(answer.await.map_err(|_| Stopped)?);
+            answers.extend(worker.ask(|it| Command::Trace(query.clone(), it)).await?);
         }
         Ok(answers.into_iter().max_by_key(|it| it.session))
     }
@@ -73,9 +64,7 @@ impl FlowsHandle<'_> {
         let mut total = Deletion::default();
         for worker in &self.0.pool.load_full().workers {
             for chunk in sessions.chunks(DELETIONS) {
-                let (reply, answer) = oneshot::channel();
-                worker.send(Command::Delete(chunk.to_vec(), reply)).await?;
-                let part = answer.await.map_err(|_| Stopped)?;
+                let part = worker.ask(|it| Command::Delete(chunk.to_vec(), it)).await?;
                 total.deleted += part.deleted;
                 total.replicas.extend(part.replicas);
             }

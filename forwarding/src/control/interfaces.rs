@@ -21,11 +21,8 @@ impl InterfacesHandle<'_> {
     /// The link state of one interface.
     pub fn link(self, interface: Giid) -> Option<crate::io::device::LinkState> {
         let live = self.0.running_plan.load();
-        Some(
-            self.0
-                .devices
-                .link_state(&live.topology.by_giid(interface)?.plan),
-        )
+        let plan = &live.topology.by_giid(interface)?.plan;
+        Some(self.0.devices.link_state(plan))
     }
 
     /// The interfaces of the running plan.
@@ -39,31 +36,28 @@ impl InterfacesHandle<'_> {
             .iter()
             .zip(&live.counters)
             .map(|(interface, counters)| {
-                let obstacle = live.prepared.errors.get(&interface.plan.giid);
-                let (port, port_reason) = match obstacle {
+                let plan = &interface.plan;
+                let (port, port_reason) = match live.prepared.errors.get(&plan.giid) {
                     Some(why) => ("none", why.clone()),
-                    None => self.port(&live, interface.plan.giid),
+                    None => self.port(&live, plan.giid),
                 };
                 InterfaceStatus {
-                    name: interface.plan.name.clone(),
-                    device: interface.plan.device.clone(),
-                    giid: interface.plan.giid,
+                    name: plan.name.clone(),
+                    device: plan.device.clone(),
+                    giid: plan.giid,
                     mac: interface.mac,
-                    virtual_mac: interface
-                        .plan
-                        .virtual_mac_v4
-                        .or(interface.plan.virtual_mac_v6),
+                    virtual_mac: plan.virtual_mac_v4.or(plan.virtual_mac_v6),
                     link: *links
-                        .entry(&interface.plan.device)
-                        .or_insert_with(|| self.0.devices.link_state(&interface.plan)),
-                    role: self.role(&interface.plan),
+                        .entry(&plan.device)
+                        .or_insert_with(|| self.0.devices.link_state(plan)),
+                    role: self.role(plan),
                     port,
                     port_reason,
                     path: self.0.shared.fast_path_state(interface.plan.giid),
                     tc_reason: fast_path
                         .map(|it| it.tc_reason(interface.plan.giid))
                         .unwrap_or_default(),
-                    traffic: self.traffic(interface.plan.giid, counters),
+                    traffic: self.traffic(plan.giid, counters),
                 }
             })
             .collect()
@@ -131,9 +125,9 @@ impl InterfacesHandle<'_> {
 
     /// The traffic counters of an interface, summed over the workers, the fabric and the fast path.
     fn traffic(self, interface: Giid, counters: &[Arc<InterfaceCounters>]) -> Traffic {
-        let lane = self.0.shared.fabric.interface_usage(interface);
+        let usage = self.0.shared.fabric.interface_usage(interface);
         let writers = counters.iter().map(Arc::as_ref);
-        let writers: Vec<_> = writers.chain([&lane.counters]).collect();
+        let writers: Vec<_> = writers.chain([&usage.counters]).collect();
         let slow = traffic(&writers);
         let fast_path = self.0.shared.fast_path();
         let fast = fast_path

@@ -25,11 +25,8 @@ impl NatPortsHandle<'_> {
         let nat = self.0.shared.nat.lock();
         let is_granted =
             |index| Block::new(index).is_some_and(|block| nat.is_granted(address, block));
-        blocks
-            .iter()
-            .copied()
-            .filter(|index| is_granted(*index))
-            .collect()
+        let blocks = blocks.iter().copied();
+        blocks.filter(|index| is_granted(*index)).collect()
     }
 
     /// Stops the allocation of ports of `address` from `blocks`. Existing sessions keep their ports.

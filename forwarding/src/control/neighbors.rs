@@ -21,15 +21,12 @@ impl NeighborsHandle<'_> {
         ip: Option<IpAddr>,
     ) -> Result<usize, Stopped> {
         let (reply, cleared) = oneshot::channel();
-        self.0
-            .neighbors
-            .send(NeighborMessage::Clear {
-                interface,
-                ip,
-                reply,
-            })
-            .await
-            .map_err(|_| Stopped)?;
+        let message = NeighborMessage::Clear {
+            interface,
+            ip,
+            reply,
+        };
+        self.0.neighbors.send(message).await.map_err(|_| Stopped)?;
         cleared.await.map_err(|_| Stopped)
     }
 }

@@ -12,7 +12,6 @@ use crate::control::context::Context;
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
-use crate::neighbors::table::NeighborKey;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Stage;
 use crate::state::steering::ShardIndex;
@@ -136,10 +135,8 @@ impl PingHandle<'_> {
         });
         let is_active = !interface.plan.shared || env.role_on(interface).has_role();
         let source = address.and_then(|it| if is_active { Some(it.ip) } else { it.utility });
-        Ok((
-            source.ok_or_else(|| PingError::NoSource(interface.plan.name.clone()))?,
-            hop,
-        ))
+        let source = source.ok_or_else(|| PingError::NoSource(interface.plan.name.clone()))?;
+        Ok((source, hop))
     }
 
     /// Sends one request. `timeout` includes the resolution of the next hop. Cancel safe.
@@ -149,10 +146,8 @@ impl PingHandle<'_> {
         options: PingOptions,
         timeout: Duration,
     ) -> Result<EchoOutcome, PingError> {
-        let (clock, topology) = (
-            self.0.factory.clock,
-            Arc::clone(&self.0.running_plan.load().topology),
-        );
+        let clock = self.0.factory.clock;
+        let topology = Arc::clone(&self.0.running_plan.load().topology);
         let deadline = clock.now() + timeout;
         let (EchoOrigin::Router(Hop { interface, .. }) | EchoOrigin::Host(interface)) = path.origin;
         let interface = topology
@@ -168,44 +163,28 @@ impl PingHandle<'_> {
                 let Ok(mac) = tokio::time::timeout(timeout, self.resolve(hop)).await else {
                     return Ok(EchoOutcome::NeighborUnreachable);
                 };
-                let role = topology
-                    .own_address(path.source)
-                    .map_or(AddressKind::Local, |it| it.kind);
-                (
-                    Stage::Verbatim,
-                    self.env()
-                        .source_mac(interface, interface.mac_for(role, path.source)),
-                    mac,
-                )
+                let own = topology.own_address(path.source);
+                let kind = own.map_or(AddressKind::Local, |it| it.kind);
+                let usual = interface.mac_for(kind, path.source);
+                let from = self.env().source_mac(interface, usual);
+                (Stage::Verbatim, from, mac)
             }
         };
-        let (sequence, response) = self
-            .0
-            .shared
-            .echoes
-            .lock()
-            .add(path.source, path.destination)
-            .ok_or(PingError::Busy)?;
+        let echoes = &self.0.shared.echoes;
+        let pending = echoes.lock().add(path.source, path.destination);
+        let (sequence, response) = pending.ok_or(PingError::Busy)?;
         let mut frame = Vec::new();
-        build::ping(
-            &mut frame,
-            (from, path.source),
-            (to, path.destination),
-            (PING_ID, sequence),
-            options,
-        )
-        .ok_or(PingError::ForeignSource(path.source))?;
+        let (from, to) = ((from, path.source), (to, path.destination));
+        build::ping(&mut frame, from, to, (PING_ID, sequence), options)
+            .ok_or(PingError::ForeignSource(path.source))?;
         let sent_at = clock.now();
         self.send(interface, stage, &frame)
             .ok_or(PingError::TooBig(interface.plan.mtu))?;
-        Ok(
-            match tokio::time::timeout(clock.until(deadline), response).await {
-                Ok(Ok(response)) => {
-                    EchoOutcome::Response(response, response.at.saturating_since(sent_at))
-                }
-                Ok(Err(_)) | Err(_) => EchoOutcome::Timeout,
-            },
-        )
+        let Ok(Ok(response)) = tokio::time::timeout(clock.until(deadline), response).await else {
+            return Ok(EchoOutcome::Timeout);
+        };
+        let round_trip = response.at.saturating_since(sent_at);
+        Ok(EchoOutcome::Response(response, round_trip))
     }
 
     /// Injects `frame`, fragmented to the interface's MTU. Returns the number of fragments, or `None` if it cannot be
@@ -215,42 +194,23 @@ impl PingHandle<'_> {
             return None;
         };
         let inject = |piece: &[u8]| {
-            self.0.inject(
-                (interface.plan.giid, stage),
-                (piece, Offload::None),
-                self.0.factory.clock.now(),
-            );
+            let (target, now) = ((interface.plan.giid, stage), self.0.factory.clock.now());
+            self.0.inject(target, (piece, Offload::None), now);
         };
         build::fragments(&mut Vec::new(), frame, &ip, interface.plan.mtu, inject).ok()
     }
 
-    async fn resolve(
-        self,
-        Hop {
-            interface,
-            neighbor: ip,
-        }: Hop,
-    ) -> MacAddr {
+    async fn resolve(self, hop: Hop) -> MacAddr {
+        let (interface, ip) = (hop.interface, hop.neighbor);
         let mut is_requested = false;
         loop {
-            if let Some(known) = self
-                .0
-                .shared
-                .neighbors
-                .load()
-                .get(&NeighborKey { interface, ip })
-            {
+            if let Some(known) = self.0.shared.neighbors.load().get(&hop.into()) {
                 return known.use_mac();
             }
-            is_requested = is_requested
-                || self
-                    .0
-                    .neighbors
-                    .offer(NeighborMessage::Event(neighbor::Event::Needed {
-                        interface,
-                        ip,
-                    }))
-                    .is_ok();
+            if !is_requested {
+                let message = NeighborMessage::Event(neighbor::Event::Needed { interface, ip });
+                is_requested = self.0.neighbors.offer(message).is_ok();
+            }
             tokio::time::sleep(NEIGHBOR_POLL).await;
         }
     }

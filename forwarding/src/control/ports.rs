@@ -29,12 +29,9 @@ impl Link<'_> {
     }
 
     fn filter(&self) -> ReceiveFilter {
+        let plans = self.interfaces.iter().map(|it| &it.plan);
         ReceiveFilter {
-            macs: self
-                .interfaces
-                .iter()
-                .flat_map(|it| accepted_macs(&it.plan))
-                .collect(),
+            macs: plans.flat_map(accepted_macs).collect(),
             is_trunk: self.interfaces.iter().any(|it| it.plan.vlan.is_tagged()),
         }
     }

@@ -136,11 +136,8 @@ impl PuntHandle {
         });
         drop(outlet);
         let inject = |frame: &mut [u8], offload| {
-            self.0.inject(
-                (interface, Stage::FromFrr),
-                (frame, offload),
-                self.0.factory.clock.now(),
-            );
+            let (target, now) = ((interface, Stage::FromFrr), self.0.factory.clock.now());
+            self.0.inject(target, (frame, offload), now);
         };
         loop {
             // Cancel safe: both branches only wait, and a frame is consumed only when its branch completes.

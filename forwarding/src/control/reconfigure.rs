@@ -143,15 +143,10 @@ fn counters(
     let interfaces = topology.interfaces.iter().zip(found);
     interfaces
         .map(|(interface, device)| {
-            let before = old
-                .topology
-                .by_giid(interface.plan.giid)
-                .map(|it| it.port.0);
-            let before = before.filter(|index| {
-                old.prepared
-                    .devices
-                    .get(*index)
-                    .is_some_and(|it| it.ifindex == device.ifindex)
+            let before = old.topology.by_giid(interface.plan.giid);
+            let before = before.map(|it| it.port.0).filter(|index| {
+                let known = old.prepared.devices.get(*index);
+                known.is_some_and(|it| it.ifindex == device.ifindex)
             });
             let mut counters = before
                 .and_then(|index| old.counters.get(index).cloned())

@@ -26,7 +26,7 @@ pub struct ReplicationHandle<'a>(pub(super) &'a Context);
 
 impl ReplicationHandle<'_> {
     /// Installs committed session changes in the workers. Waits while their queues are full, since a skipped session
-    /// would be lost at takeover. Installation lag is measured from `agreed_at`.
+    /// would be lost at takeover. Installation lag is measured from `committed_at`.
     pub async fn install(
         self,
         changes: Vec<SessionChange>,
@@ -113,19 +113,16 @@ impl ReplicationHandle<'_> {
         let pool = self.0.pool.load_full();
         let mut held = Vec::new();
         for worker in &pool.workers {
-            let mut from = Some(0);
-            while let Some(place) = from {
-                let (reply, answer) = oneshot::channel();
-                let shards = shards.clone();
-                let command = Command::AuditList {
-                    shards,
-                    from: place,
+            let mut cursor = Some(0);
+            while let Some(from) = cursor {
+                let command = |reply| Command::AuditList {
+                    shards: shards.clone(),
+                    from,
                     reply,
                 };
-                worker.send(command).await?;
-                let (listed, next) = answer.await.map_err(|_| Stopped)?;
+                let (listed, next) = worker.ask(command).await?;
                 held.extend(listed);
-                from = next;
+                cursor = next;
             }
         }
         Ok(held)

@@ -64,7 +64,6 @@ impl Resharder<'_> {
         let inner = self.0;
         let opening = PortOpener {
             devices: inner.devices.as_ref(),
-
             fast_path: inner.factory.shared.fast_path(),
             fabric: &inner.factory.shared.fabric,
             worker: index,
@@ -81,11 +80,8 @@ impl Resharder<'_> {
             worker,
             started,
         };
-        inner
-            .spawn_requests
-            .send(spawn)
-            .await
-            .map_err(|_| Stopped)?;
+        let sent = inner.spawn_requests.send(spawn).await;
+        sent.map_err(|_| Stopped)?;
         let started = reply_rx.await.map_err(|_| Stopped)?;
         started.map_err(StartError::Thread)?;
         Ok(handle)
@@ -99,12 +95,9 @@ impl Resharder<'_> {
     ) -> Result<(), ReconfigureError> {
         let groups: Vec<_> = links(live).iter().map(|link| fanout(link.device)).collect();
         for worker in &pool.workers {
-            let (reply, reply_rx) = oneshot::channel();
             let groups = groups.clone();
-            let share = ReshardStep::JoinFanout { groups, reply };
-            worker.send(Command::ReshardStep(share)).await?;
-            let joined = reply_rx.await.map_err(|_| Stopped)?;
-            joined.map_err(StartError::Fanout)?;
+            let join = |reply| Command::ReshardStep(ReshardStep::JoinFanout { groups, reply });
+            worker.ask(join).await?.map_err(StartError::Fanout)?;
         }
         Ok(())
     }
@@ -157,11 +150,9 @@ impl Resharder<'_> {
     async fn migrate_sessions(&self, all: &WorkerPool, wanted: usize) -> Result<(), Stopped> {
         let shared = &self.0.factory.shared;
         for worker in &all.workers {
-            let (reply, reply_rx) = oneshot::channel();
             let peers = all.inboxes();
-            let meet = ReshardStep::SetWorkers { peers, reply };
-            worker.send(Command::ReshardStep(meet)).await?;
-            reply_rx.await.map_err(|_| Stopped)?;
+            let update = |reply| Command::ReshardStep(ReshardStep::SetWorkers { peers, reply });
+            worker.ask(update).await?;
         }
         shared.steering.start_resharding(wanted);
         let mut empty = Vec::new();
@@ -200,11 +191,8 @@ impl Resharder<'_> {
         fast_path.disable_af_xdp();
         let mut taken = Vec::new();
         for worker in staying.iter().chain(leaving) {
-            let (reply, reply_rx) = oneshot::channel();
-            worker
-                .send(Command::ReshardStep(ReshardStep::DetachAfXdp(reply)))
-                .await?;
-            taken.extend(reply_rx.await.map_err(|_| Stopped)?);
+            let detach = |reply| Command::ReshardStep(ReshardStep::DetachAfXdp(reply));
+            taken.extend(worker.ask(detach).await?);
         }
         // Closing and opening `AF_XDP` sockets is slow, so it runs on a blocking thread.
         let (shared, workers) = (Arc::clone(&shared), staying.len());

@@ -45,9 +45,7 @@ impl SessionsHandle<'_> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let mut shares = Vec::new();
         for worker in &self.0.pool.load_full().workers {
-            let (reply, answer) = oneshot::channel();
-            worker.send(Command::Breakdown { reply }).await?;
-            shares.extend(answer.await.map_err(|_| Stopped)?);
+            shares.extend(worker.ask(|reply| Command::Breakdown { reply }).await?);
         }
         Ok(shares)
     }

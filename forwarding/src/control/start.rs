@@ -41,14 +41,8 @@ pub fn start(
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
-    start_on(
-        Box::new(HostDevices::default()),
-        plan,
-        gates,
-        clock,
-        events,
-        subsystem,
-    )
+    let devices = Box::new(HostDevices::default());
+    start_on(devices, plan, gates, clock, events, subsystem)
 }
 
 /// Like [`start`], but on the given `devices`.
@@ -95,10 +89,8 @@ pub fn start_on(
         state: ActorState::default(),
     };
     let (spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE_CAPACITY);
-    subsystem.spawn(
-        "session-processors",
-        threads.run(wanted, subsystem.shutdown()),
-    );
+    let supervisor = threads.run(wanted, subsystem.shutdown());
+    subsystem.spawn("session-processors", supervisor);
     if let Some(monitor) = XdpMonitor::new(&shared, clock) {
         subsystem
             .spawn_thread("fast-path", move |shutdown| monitor.run(&shutdown))
@@ -147,7 +139,6 @@ fn start_workers(
     for index in 0..workers {
         let opening = PortOpener {
             devices,
-
             fast_path: factory.shared.fast_path(),
             fabric: &factory.shared.fabric,
             worker: index,

@@ -51,13 +51,11 @@ impl StatusHandle<'_> {
             let counters = pool.counters();
             counters.map(|counters| counters.drops.get(reason)).sum()
         };
-        DropReason::ALL
-            .iter()
-            .map(|reason| DropCount {
-                reason: *reason,
-                count: count(*reason),
-            })
-            .collect()
+        let row = |reason: &DropReason| DropCount {
+            reason: *reason,
+            count: count(*reason),
+        };
+        DropReason::ALL.iter().map(row).collect()
     }
 
     /// The status of each session processor.

@@ -76,6 +76,16 @@ impl WorkerHandle {
         sent.map_err(|_| Stopped)
     }
 
+    /// Sends a command with a reply channel, and waits for the reply.
+    pub(crate) async fn ask<T: Send>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command + Send,
+    ) -> Result<T, Stopped> {
+        let (reply, answer) = oneshot::channel();
+        self.send(command(reply)).await?;
+        answer.await.map_err(|_| Stopped)
+    }
+
     /// The handle through which the neighbour actor notifies this worker.
     pub(crate) fn listener(&self) -> WorkerNotifier {
         WorkerNotifier {
@@ -156,7 +166,6 @@ impl WorkerFactory {
 }
 
 impl WorkerThreads {
-    /// Starts a worker's thread.
     pub(crate) fn start(&mut self, thread: &'static str, worker: Worker) -> io::Result<()> {
         self.0.spawn_thread(thread, move |shutdown| {
             // Short time slices reduce packet latency. Older kernels do not support them, which only adds a little

@@ -82,13 +82,9 @@ impl CaptureFile {
                 == (Direction::Inbound, Note::None, record.interface)
                 && it.frame == record.frame
         };
+        let mut recent = self.staged.iter_mut().rev().take(DROP_SEARCH);
         if matches!(record.note, Note::Dropped(_))
-            && let Some(arrival) = self
-                .staged
-                .iter_mut()
-                .rev()
-                .take(DROP_SEARCH)
-                .find(is_arrival)
+            && let Some(arrival) = recent.find(is_arrival)
         {
             arrival.note = record.note;
             return;
@@ -109,10 +105,8 @@ impl CaptureFile {
     ) -> Vec<u8> {
         while self.end.is_none() {
             let is_full = self.staged.len() > QUEUE_FRAMES || self.staged_bytes > QUEUE_BYTES;
-            let Some(record) = self
-                .staged
-                .pop_front_if(|it| is_full || it.time_ns <= until_ns)
-            else {
+            let is_due = |it: &mut Record| is_full || it.time_ns <= until_ns;
+            let Some(record) = self.staged.pop_front_if(is_due) else {
                 break;
             };
             self.staged_bytes -= record.frame.len();
@@ -128,16 +122,11 @@ impl CaptureFile {
 
     fn write(&mut self, record: &Record, name: impl Fn(Giid) -> String) {
         let start = self.output.len();
-        let known = self
-            .interfaces
-            .iter()
-            .position(|it| *it == record.interface);
+        let mut described = self.interfaces.iter();
+        let known = described.position(|it| *it == record.interface);
         let interface = known.unwrap_or_else(|| {
-            pcapng::interface(
-                &mut self.output,
-                &name(record.interface),
-                self.options.snap_length,
-            );
+            let name = name(record.interface);
+            pcapng::interface(&mut self.output, &name, self.options.snap_length);
             self.interfaces.push(record.interface);
             self.interfaces.len() - 1
         });

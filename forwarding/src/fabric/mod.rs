@@ -147,15 +147,15 @@ impl Fabric {
     }
 
     pub(crate) fn interface_usage(&self, interface: Giid) -> Arc<InterfaceUsage> {
-        let mut lanes = self.interfaces.lock();
-        Arc::clone(lanes.entry(interface).or_default())
+        let mut usages = self.interfaces.lock();
+        Arc::clone(usages.entry(interface).or_default())
     }
 
     /// Resets every interface for which `is_shared` is false to local use.
     pub(crate) fn reset_unshared(&self, is_shared: impl Fn(&Giid) -> bool) {
-        let lanes = self.interfaces.lock();
-        for (_, lane) in lanes.iter().filter(|(interface, _)| !is_shared(interface)) {
-            lane.set(LinkUsage::Local);
+        let usages = self.interfaces.lock();
+        for (_, usage) in usages.iter().filter(|(interface, _)| !is_shared(interface)) {
+            usage.set(LinkUsage::Local);
         }
     }
 
@@ -197,11 +197,8 @@ impl Link {
         let local = next(plan.local)?;
         let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_nonblocking(true)?;
-        let awaits_device = match plan
-            .device
-            .as_ref()
-            .map(|it| socket.bind_device(Some(it.as_bytes())))
-        {
+        let device = plan.device.as_ref();
+        let awaits_device = match device.map(|it| socket.bind_device(Some(it.as_bytes()))) {
             None | Some(Ok(())) => false,
             Some(Err(error)) if error.raw_os_error() == Some(libc::ENODEV) => true,
             Some(Err(error)) => return Err(error),

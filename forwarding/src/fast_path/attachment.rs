@@ -95,10 +95,8 @@ impl Attacher {
             self.program.stop_xsk_redirect(place);
             self.program.interfaces.remove(place);
         }
-        for (ifindex, _) in self
-            .devices
-            .extract_if(|ifindex, _| found.iter().all(|it| it.ifindex != *ifindex))
-        {
+        let is_gone = |ifindex: u32| found.iter().all(|it| it.ifindex != ifindex);
+        for (ifindex, _) in self.devices.extract_if(|ifindex, _| is_gone(*ifindex)) {
             self.unfiltered.remove(&ifindex);
             if let Err(error) = self.program.detach(ifindex) {
                 tracing::warn!(ifindex, error = %error_chain(&error), "cannot detach the fast path from a device");
@@ -113,16 +111,11 @@ impl Attacher {
 
     /// Attaches TC again where it has stopped running. Returns whether [`Self::update`] must follow.
     pub(super) fn reattach_stalled(&mut self) -> bool {
-        let stalled = self
-            .places
-            .values()
-            .filter(|it| self.program.interfaces.is_stalled(**it));
+        let places = self.places.values();
+        let stalled = places.filter(|it| self.program.interfaces.is_stalled(**it));
         let stalled: HashSet<_> = stalled.map(DevicePlace::ifindex).collect();
-        for (&ifindex, hooks) in self
-            .devices
-            .iter_mut()
-            .filter(|(it, _)| stalled.contains(it))
-        {
+        let devices = self.devices.iter_mut();
+        for (&ifindex, hooks) in devices.filter(|(it, _)| stalled.contains(it)) {
             tracing::warn!(
                 ifindex,
                 "the TC program was removed or bypassed; attaching it again"
@@ -177,11 +170,8 @@ impl Attacher {
             Ok(_) if is_trunk && hides_tags => Err(HIDDEN_TAGS.to_owned()),
             other => other.clone(),
         };
-        let tc = self
-            .unfiltered
-            .get(&ifindex)
-            .cloned()
-            .map_or_else(|| hooks.tc.clone(), Err);
+        let unfiltered = self.unfiltered.get(&ifindex).cloned();
+        let tc = unfiltered.map_or_else(|| hooks.tc.clone(), Err);
         program
             .interfaces
             .enable(place, xdp.iter().chain(&tc).copied());
@@ -244,8 +234,6 @@ fn attach_xdp(
 }
 
 fn attach_hook(program: &mut Program, ifindex: u32, mode: Mode) -> Result<Mode, String> {
-    program
-        .attach_hook(ifindex, mode)
-        .map(|()| mode)
-        .map_err(|error| error_chain(&error))
+    let attached = program.attach_hook(ifindex, mode);
+    attached.map(|()| mode).map_err(|error| error_chain(&error))
 }

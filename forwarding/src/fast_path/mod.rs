@@ -105,11 +105,9 @@ impl FastPath {
                 tracing::debug!(log, "BPF verifier output");
             }
         })?;
+        let preference = topology.plan.fast_path.unwrap_or_default();
         let fast_path = Self {
-            attacher: Mutex::new(Attacher::new(
-                program,
-                topology.plan.fast_path.unwrap_or_default(),
-            )),
+            attacher: Mutex::new(Attacher::new(program, preference)),
             attached_for: Mutex::new((Arc::clone(topology), found.to_vec())),
             control,
             gates: gates.clone(),
@@ -155,9 +153,9 @@ impl FastPath {
     }
 
     fn attach(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
-        let mut members = self.attacher.lock().update(topology, found);
-        query_egress(&mut members, fabric);
-        self.attachments.store(Arc::new(members));
+        let mut attachments = self.attacher.lock().update(topology, found);
+        query_egress(&mut attachments, fabric);
+        self.attachments.store(Arc::new(attachments));
         self.is_outdated.store(true, Ordering::Release);
     }
 
@@ -176,10 +174,8 @@ impl FastPath {
             .into_iter()
             .try_for_each(|it| attacher.program.attach_socket_filter(it))
         {
-            attacher.disable_tc(
-                device.ifindex,
-                format!("packet socket: {}", error_chain(&error)),
-            );
+            let reason = format!("packet socket: {}", error_chain(&error));
+            attacher.disable_tc(device.ifindex, reason);
         }
     }
 
@@ -217,11 +213,13 @@ impl FastPath {
         }
         drop(directory);
         let old = self.attachments.load_full();
-        let mut members = HashMap::clone(&old);
-        query_egress(&mut members, fabric);
-        if self.is_outdated.swap(false, Ordering::Acquire) || members != *old {
+        let mut attachments = HashMap::clone(&old);
+        query_egress(&mut attachments, fabric);
+        if self.is_outdated.swap(false, Ordering::Acquire) || attachments != *old {
             // A concurrent plan change may have replaced the attachments.
-            let before = self.attachments.compare_and_swap(&old, Arc::new(members));
+            let before = self
+                .attachments
+                .compare_and_swap(&old, Arc::new(attachments));
             if Arc::ptr_eq(&before, &old) {
                 self.update_next_hops(neighbors);
             }
@@ -259,9 +257,9 @@ impl FastPath {
 
     /// The interface indexes of the devices that the fast path is attached to.
     pub(crate) fn devices(&self) -> Vec<u32> {
-        let members = self.attachments.load();
-        let places = members.values().flatten();
-        places.map(|member| member.place.ifindex()).collect()
+        let attachments = self.attachments.load();
+        let places = attachments.values().flatten();
+        places.map(|it| it.place.ifindex()).collect()
     }
 
     pub(crate) fn flows(&self) -> Flows {
@@ -274,32 +272,28 @@ impl FastPath {
 
     /// The interface that has `slot` in the maps.
     pub(crate) fn interface_at(&self, slot: u16) -> Option<Giid> {
-        let members = self.attachments.load();
-        members.iter().find_map(|(giid, member)| {
-            (member.as_ref().ok()?.place.slot() == slot).then_some(*giid)
+        let attachments = self.attachments.load();
+        attachments.iter().find_map(|(giid, attachment)| {
+            (attachment.as_ref().ok()?.place.slot() == slot).then_some(*giid)
         })
     }
 
     /// The first level that forwards frames from an interface.
     pub(crate) fn path(&self, interface: Giid) -> FastPathState {
-        let level = self
-            .attachment(interface)
-            .and_then(|member| match member.xdp {
-                _ if member.is_borrowed => {
-                    Err("the interface uses the other node's link".to_owned())
-                }
-                Ok(Mode::Driver) if !self.has_redirect_target() => member.tc,
-                xdp => xdp.or(member.tc),
-            });
+        let attachment = self.attachment(interface);
+        let level = attachment.and_then(|attachment| match attachment.xdp {
+            _ if attachment.is_borrowed => {
+                Err("the interface uses the other node's link".to_owned())
+            }
+            Ok(Mode::Driver) if !self.has_redirect_target() => attachment.tc,
+            xdp => xdp.or(attachment.tc),
+        });
         level.map_or_else(FastPathState::Slow, FastPathState::Fast)
     }
 
     fn has_redirect_target(&self) -> bool {
-        self.attachments
-            .load()
-            .values()
-            .flatten()
-            .any(|it| it.xdp_cpus > 0)
+        let attachments = self.attachments.load();
+        attachments.values().flatten().any(|it| it.xdp_cpus > 0)
     }
 
     /// Why flows from or to an interface use TC; empty if XDP carries them.
@@ -315,18 +309,11 @@ impl FastPath {
 
     /// The traffic that the fast path has received and sent on `interface`.
     pub(crate) fn traffic(&self, interface: Giid) -> Traffic {
-        match self.attachments.load().get(&interface) {
-            Some(Ok(member)) => {
-                let place = member.place;
-                self.attacher
-                    .lock()
-                    .program
-                    .interfaces
-                    .traffic(place)
-                    .unwrap_or_default()
-            }
-            Some(Err(_)) | None => Traffic::default(),
-        }
+        let Some(slot) = self.device_slot(interface) else {
+            return Traffic::default();
+        };
+        let traffic = self.attacher.lock().program.interfaces.traffic(slot);
+        traffic.unwrap_or_default()
     }
 
     /// The map entry for `entry`; `None` if its ingress is not attached or no next-hop slot is available.
@@ -338,8 +325,8 @@ impl FastPath {
         let ingress = self.device_slot(entry.ingress)?;
         // A slot is valid for one generation, so both are read under one lock.
         let mut directory = self.directory.lock();
-        let (neighbors, members) = (neighbors.load(), self.attachments.load());
-        let place = directory.slot_for((entry.neighbor, entry.waypoint), &neighbors, &members);
+        let (neighbors, attachments) = (neighbors.load(), self.attachments.load());
+        let slot = directory.slot_for((entry.neighbor, entry.waypoint), &neighbors, &attachments);
         let generation = directory.generation();
         drop(directory);
         Some(Flow {
@@ -347,7 +334,7 @@ impl FastPath {
             mac: entry.mac,
             ingress_key: entry.ingress_key,
             egress_key: entry.egress_key,
-            next_hop: place?,
+            next_hop: slot?,
             generation,
             groups: Groups {
                 owner: self.gates.effective_group(entry.groups.owner),
@@ -358,19 +345,13 @@ impl FastPath {
 
     /// The slot of `interface`, if the program is attached to it.
     pub(crate) fn device_slot(&self, interface: Giid) -> Option<DevicePlace> {
-        Some(
-            self.attachments
-                .load()
-                .get(&interface)?
-                .as_ref()
-                .ok()?
-                .place,
-        )
+        let attachments = self.attachments.load();
+        Some(attachments.get(&interface)?.as_ref().ok()?.place)
     }
 
     fn attachment(&self, interface: Giid) -> Result<Attachment, String> {
-        let member = self.attachments.load().get(&interface).cloned();
-        member.unwrap_or_else(|| Err("the fast path is not attached to the device".to_owned()))
+        let attachment = self.attachments.load().get(&interface).cloned();
+        attachment.unwrap_or_else(|| Err("the fast path is not attached to the device".to_owned()))
     }
 }
 
@@ -382,14 +363,14 @@ fn flow_capacity(topology: &Topology, is_full: bool) -> u32 {
 }
 
 /// Updates how each interface can transmit, with one query per device.
-fn query_egress(members: &mut Attachments, fabric: &Fabric) {
+fn query_egress(attachments: &mut Attachments, fabric: &Fabric) {
     let mut devices = HashMap::default();
-    for (interface, member) in members {
-        if let Ok(member) = member {
-            member.xdp_cpus = *devices
-                .entry(member.place.ifindex())
-                .or_insert_with(|| member.query_xdp_cpus());
-            member.is_borrowed = fabric.usage(*interface) == LinkUsage::ViaPeer;
+    for (interface, attachment) in attachments {
+        if let Ok(attachment) = attachment {
+            attachment.xdp_cpus = *devices
+                .entry(attachment.place.ifindex())
+                .or_insert_with(|| attachment.query_xdp_cpus());
+            attachment.is_borrowed = fabric.usage(*interface) == LinkUsage::ViaPeer;
         }
     }
 }

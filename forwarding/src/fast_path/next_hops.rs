@@ -87,27 +87,25 @@ impl NextHopSlots {
         &mut self,
         (neighbor, waypoint): (NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
-        members: &Attachments,
+        attachments: &Attachments,
     ) -> Option<NextHopSlot> {
         if let Some(place) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
             return Some(*place);
         }
         let place = self.free.next()?;
-        self.slots
-            .entry(neighbor)
-            .or_default()
-            .insert(waypoint, place);
-        let next_hop = self.next_hop((&neighbor, waypoint), neighbors, members);
+        let by_waypoint = self.slots.entry(neighbor).or_default();
+        by_waypoint.insert(waypoint, place);
+        let next_hop = self.next_hop((&neighbor, waypoint), neighbors, attachments);
         self.next_hops.set(place, next_hop);
         Some(place)
     }
 
     /// Rewrites the next hop in every allocated slot.
-    pub(super) fn rewrite_all(&mut self, neighbors: &NeighborMap, members: &Attachments) {
+    pub(super) fn rewrite_all(&mut self, neighbors: &NeighborMap, attachments: &Attachments) {
         let all = std::mem::take(&mut self.slots);
         for (neighbor, slots) in &all {
             for (waypoint, place) in slots {
-                let next_hop = self.next_hop((neighbor, *waypoint), neighbors, members);
+                let next_hop = self.next_hop((neighbor, *waypoint), neighbors, attachments);
                 self.next_hops.set(*place, next_hop);
             }
         }
@@ -115,32 +113,26 @@ impl NextHopSlots {
     }
 
     pub(super) fn take_used(&self, neighbor: &NeighborKey) -> bool {
-        let slots = self
-            .slots
-            .get(neighbor)
-            .into_iter()
-            .flat_map(|it| it.values());
-        slots
-            .filter(|place| self.next_hops.take_used(**place))
-            .count()
-            > 0
+        let slots = self.slots.get(neighbor).into_iter();
+        let slots = slots.flat_map(|it| it.values());
+        slots.filter(|it| self.next_hops.take_used(**it)).count() > 0
     }
 
     fn next_hop(
         &self,
         (neighbor, waypoint): (&NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
-        members: &Attachments,
+        attachments: &Attachments,
     ) -> Option<NextHop> {
         if waypoint.is_some_and(|it| self.diverted.contains(&(neighbor.interface, it))) {
             return None;
         }
         let interface = self.topology.by_giid(neighbor.interface)?;
-        let member = members.get(&neighbor.interface)?.as_ref().ok()?;
+        let attachment = attachments.get(&neighbor.interface)?.as_ref().ok()?;
         let known = neighbors.get(neighbor)?;
-        (!member.is_borrowed).then(|| NextHop {
-            egress: member.place,
-            xdp_cpus: member.xdp_cpus,
+        (!attachment.is_borrowed).then(|| NextHop {
+            egress: attachment.place,
+            xdp_cpus: attachment.xdp_cpus,
             to_peer: waypoint.is_some(),
             dst: known.mac(),
             src: interface.forwarding_mac(neighbor.ip),
@@ -153,25 +145,10 @@ impl NextHopSlots {
 /// Whether the flows and next hops of `old` are also right for `new`.
 fn forwards_alike(old: &Interface, new: &Interface) -> bool {
     let facts = |Interface { plan, mac, .. }: &Interface| {
-        let link = (
-            plan.vlan,
-            plan.mtu,
-            *mac,
-            plan.virtual_mac_v4,
-            plan.virtual_mac_v6,
-        );
-        (
-            link,
-            plan.shared,
-            plan.group,
-            plan.source_nat,
-            plan.tenant.clone(),
-        )
+        let macs = (*mac, plan.virtual_mac_v4, plan.virtual_mac_v6);
+        let role = (plan.shared, plan.group, plan.source_nat);
+        (plan.vlan, plan.mtu, macs, role, plan.tenant.clone())
     };
-    facts(old) == facts(new)
-        && old
-            .plan
-            .addresses
-            .iter()
-            .all(|it| new.plan.addresses.contains(it))
+    let mut addresses = old.plan.addresses.iter();
+    facts(old) == facts(new) && addresses.all(|it| new.plan.addresses.contains(it))
 }

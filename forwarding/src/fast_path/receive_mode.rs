@@ -33,12 +33,8 @@ impl FastPath {
         device: Device,
         (worker, workers): (usize, usize),
     ) -> Vec<Receiver> {
-        if device == Device::NONE
-            || !self
-                .attacher
-                .lock()
-                .expects_native(interface, device.ifindex)
-        {
+        let ifindex = device.ifindex;
+        if device == Device::NONE || !self.attacher.lock().expects_native(interface, ifindex) {
             return Vec::new();
         }
         let opened = self.open_receivers(interface, device, (worker, workers));
@@ -94,11 +90,9 @@ impl FastPath {
     ) -> Result<Option<Receiver>, LoadError> {
         let mut tries = 0..BIND_RETRIES;
         loop {
-            let opened = self
-                .attacher
-                .lock()
-                .program
-                .receiver(device.ifindex, queue, frames);
+            let mut attacher = self.attacher.lock();
+            let opened = attacher.program.receiver(device.ifindex, queue, frames);
+            drop(attacher);
             let is_busy = matches!(&opened, Err(LoadError::Receive(error))
                 if error.raw_os_error() == Some(libc::EBUSY));
             if !is_busy || tries.next().is_none() {
@@ -138,11 +132,8 @@ impl FastPath {
         if member.xdp? != Mode::Driver {
             return Err("the driver rejected native XDP; using generic XDP".to_owned());
         }
-        let known = self
-            .receive_modes
-            .lock()
-            .get(&member.place.ifindex())
-            .cloned();
+        let ifindex = member.place.ifindex();
+        let known = self.receive_modes.lock().get(&ifindex).cloned();
         known.unwrap_or_else(|| Err("the device has no AF_XDP socket".to_owned()))
     }
 }

@@ -9,8 +9,7 @@ use std::net::IpAddr;
 use types::MacAddr;
 use types::net::solicited_node;
 
-use crate::io::device;
-use crate::io::device::{Device, DeviceError, LinkState};
+use crate::io::device::{self, Device, DeviceError, LinkState};
 use crate::io::port::{Fanout, PnetPort, Port, RawSocket};
 use crate::model::plan::{InterfacePlan, Plan, PortKind};
 
@@ -96,12 +95,8 @@ impl Devices for HostDevices {
 /// multicast groups of its IPv6 addresses (RFC 4291 §2.8), which the kernel does not join on these devices.
 pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
     let all_nodes = MacAddr([0x33, 0x33, 0, 0, 0, 1]);
-    let mut macs: Vec<_> = plan
-        .virtual_mac_v4
-        .into_iter()
-        .chain(plan.virtual_mac_v6)
-        .chain(plan.group_macs.iter().copied())
-        .collect();
+    let mut macs = plan.group_macs.clone();
+    macs.extend(plan.virtual_mac_v4.into_iter().chain(plan.virtual_mac_v6));
     // IGMP queries go to 224.0.0.1.
     macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, 1]));
     // AllSPFRouters and AllDRouters (RFC 2328 §A.1, RFC 5340 §A.1), whether the routing stack runs here now or after a takeover.
@@ -109,12 +104,7 @@ pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
         macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, group]));
         macs.push(MacAddr([0x33, 0x33, 0, 0, 0, group]));
     }
-    let addresses = plan
-        .addresses
-        .iter()
-        .flat_map(|address| [Some(address.ip), address.utility])
-        .flatten();
-    for address in addresses.chain(plan.nat_addresses.iter().copied()) {
+    for address in plan.all_addresses() {
         if let IpAddr::V6(v6) = address {
             macs.push(MacAddr::multicast_v6(solicited_node(v6)));
             macs.push(all_nodes);

@@ -108,6 +108,23 @@ impl Default for InterfacePlan {
 }
 
 impl InterfacePlan {
+    const fn address_kind(&self) -> AddressKind {
+        if self.shared {
+            AddressKind::Virtual
+        } else {
+            AddressKind::Local
+        }
+    }
+
+    /// The interface's addresses, with the utility and NAT addresses.
+    pub(crate) fn all_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let own = self
+            .addresses
+            .iter()
+            .flat_map(|it| [Some(it.ip), it.utility]);
+        own.flatten().chain(self.nat_addresses.iter().copied())
+    }
+
     /// The virtual MAC address for `family`'s packets, if it has one.
     pub const fn virtual_mac(&self, family: IpAddr) -> Option<MacAddr> {
         match family {
@@ -224,12 +241,13 @@ impl Topology {
         self.addresses.get(&address).copied()
     }
 
+    pub(crate) fn is_own(&self, address: IpAddr) -> bool {
+        self.addresses.contains_key(&address)
+    }
+
     /// Whether `address` is the directed broadcast address of a connected subnet, which is not forwarded (RFC 2644).
     pub fn is_broadcast(&self, address: IpAddr) -> bool {
-        let IpAddr::V4(address) = address else {
-            return false;
-        };
-        self.broadcasts.contains(&address)
+        matches!(address, IpAddr::V4(ip) if self.broadcasts.contains(&ip))
     }
 
     /// Whether sessions that leave through `interface` are source-translated, to its address or to a pool.
@@ -271,11 +289,8 @@ fn insert_pool_addresses(
     interface: &InterfacePlan,
     port: PortIndex,
 ) {
-    let dynamic = plan
-        .policy
-        .nat()
-        .pool_entries(interface.giid)
-        .filter(|it| it.is_dynamic);
+    let entries = plan.policy.nat().pool_entries(interface.giid);
+    let dynamic = entries.filter(|it| it.is_dynamic);
     for address in dynamic.flat_map(|it| session::policy::addresses_of(it.prefix)) {
         let virtual_address = OwnAddress {
             port,
@@ -292,28 +307,15 @@ fn insert_interface_address(
     port: PortIndex,
     address: &InterfaceAddress,
 ) {
-    let kind = if interface.shared {
-        AddressKind::Virtual
-    } else {
-        AddressKind::Local
+    let entry = |kind, is_nat_address| OwnAddress {
+        port,
+        kind,
+        is_nat_address,
     };
-    own.insert(
-        address.ip,
-        OwnAddress {
-            port,
-            kind,
-            is_nat_address: interface.source_nat && !is_link_local(address.ip),
-        },
-    );
+    let is_nat_address = interface.source_nat && !is_link_local(address.ip);
+    own.insert(address.ip, entry(interface.address_kind(), is_nat_address));
     if let Some(utility) = address.utility {
-        own.insert(
-            utility,
-            OwnAddress {
-                port,
-                kind: AddressKind::Local,
-                is_nat_address: false,
-            },
-        );
+        own.insert(utility, entry(AddressKind::Local, false));
     }
 }
 
@@ -336,22 +338,14 @@ impl Interface {
 
     /// The source MAC address of packets forwarded out of this interface.
     pub fn forwarding_mac(&self, family: IpAddr) -> MacAddr {
-        let role = if self.plan.shared {
-            AddressKind::Virtual
-        } else {
-            AddressKind::Local
-        };
-        self.mac_for(role, family)
+        self.mac_for(self.plan.address_kind(), family)
     }
 
     /// The source address for locally originated packets to `peer`: one in its subnet if possible, else any of its IP
     /// version.
     pub fn source_for(&self, peer: IpAddr) -> Option<InterfaceAddress> {
-        let mut of_family = self
-            .plan
-            .addresses
-            .iter()
-            .filter(|address| address.ip.is_ipv4() == peer.is_ipv4());
+        let addresses = self.plan.addresses.iter();
+        let mut of_family = addresses.filter(|it| it.ip.is_ipv4() == peer.is_ipv4());
         let on_link = of_family
             .clone()
             .find(|address| address.subnet().is_some_and(|net| net.contains(&peer)));

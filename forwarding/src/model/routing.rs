@@ -39,10 +39,8 @@ impl Routing {
         let path = configured.path_with(&self.fib, destination)?;
         let is_usable = |hop: Hop| is_allowed(hop.interface) && self.next_hops.is_live(hop);
         let backup = || {
-            let backup = self
-                .next_hops
-                .live_routes
-                .lookup_with(&self.fib, destination)?;
+            let live_routes = &self.next_hops.live_routes;
+            let backup = live_routes.lookup_with(&self.fib, destination)?;
             let primary = configured.lookup_with(&self.fib, destination)?;
             let is_down = !path.target().hops().is_empty()
                 && path
@@ -111,21 +109,12 @@ impl NextHops {
 
 impl PartialEq for NextHops {
     fn eq(&self, other: &Self) -> bool {
-        (
-            &self.probed,
-            &self.dead,
-            &self.links_down,
-            &self.probe_targets,
-            &self.failed_paths,
-            self.live_routes.checksum(),
-        ) == (
-            &other.probed,
-            &other.dead,
-            &other.links_down,
-            &other.probe_targets,
-            &other.failed_paths,
-            other.live_routes.checksum(),
-        )
+        self.probed == other.probed
+            && self.dead == other.dead
+            && self.links_down == other.links_down
+            && self.probe_targets == other.probe_targets
+            && self.failed_paths == other.failed_paths
+            && self.live_routes.checksum() == other.live_routes.checksum()
     }
 }
 

@@ -44,19 +44,10 @@ impl AdvertiserPlan {
     fn items(&self) -> Vec<Item> {
         let contents = &self.advertisement;
         let mut items = vec![Item::Router(self.source.ip)];
-        items.extend(
-            contents
-                .prefixes
-                .iter()
-                .map(|it| Item::Prefix(it.network, it.length)),
-        );
+        let (prefixes, domains) = (contents.prefixes.iter(), contents.search_domains.iter());
+        items.extend(prefixes.map(|it| Item::Prefix(it.network, it.length)));
         items.extend(contents.dns_servers.iter().map(|it| Item::Server(it.0)));
-        items.extend(
-            contents
-                .search_domains
-                .iter()
-                .map(|it| Item::Domain(it.0.clone())),
-        );
+        items.extend(domains.map(|it| Item::Domain(it.0.clone())));
         items
     }
 
@@ -124,13 +115,11 @@ impl Advertiser {
     /// Withdraws everything in three final advertisements.
     pub fn disable(&mut self, now: Instant) {
         if self.stops_at.is_none() {
-            self.update(
-                AdvertiserPlan {
-                    advertisement: self.plan.final_advertisement(),
-                    ..self.plan
-                },
-                now,
-            );
+            let last = AdvertiserPlan {
+                advertisement: self.plan.final_advertisement(),
+                ..self.plan
+            };
+            self.update(last, now);
             self.stops_at = Some(now + FINAL_TIME);
         }
     }
@@ -179,10 +168,8 @@ impl Advertiser {
             self.earliest_multicast = now + MIN_DELAY_BETWEEN_RAS;
             self.next_multicast = self.earliest_multicast;
             if self.initial_left == 0 {
-                let interval = self
-                    .plan
-                    .max_interval
-                    .mul_f64(rand::random_range(0.33..1.0));
+                let share = rand::random_range(0.33..1.0);
+                let interval = self.plan.max_interval.mul_f64(share);
                 self.next_multicast = now + interval.max(MIN_DELAY_BETWEEN_RAS);
             }
         }

@@ -49,23 +49,16 @@ impl Reports {
             None => GAP,
         };
         self.0.insert(interface.plan.giid, (now, wait));
-        let source = interface
-            .plan
-            .addresses
-            .iter()
-            .find_map(|it| match it.utility? {
-                IpAddr::V4(ip) => Some(ip),
-                IpAddr::V6(_) => None,
-            });
+        let mut addresses = interface.plan.addresses.iter();
+        let source = addresses.find_map(|it| match it.utility? {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
+        });
+        let source = source.unwrap_or(Ipv4Addr::UNSPECIFIED);
         let mut frame = Vec::new();
         for group in groups(interface) {
             match group {
-                IpAddr::V4(group) => igmp_report(
-                    &mut frame,
-                    interface.mac,
-                    source.unwrap_or(Ipv4Addr::UNSPECIFIED),
-                    group,
-                ),
+                IpAddr::V4(group) => igmp_report(&mut frame, interface.mac, source, group),
                 IpAddr::V6(group) => mld_report(&mut frame, interface.mac, group),
             }
             transmit(&frame);
@@ -75,14 +68,7 @@ impl Reports {
 
 fn groups(interface: &Interface) -> BTreeSet<IpAddr> {
     let mut groups = BTreeSet::new();
-    for address in interface
-        .plan
-        .addresses
-        .iter()
-        .flat_map(|it| [Some(it.ip), it.utility])
-        .flatten()
-        .chain(interface.plan.nat_addresses.iter().copied())
-    {
+    for address in interface.plan.all_addresses() {
         match address {
             IpAddr::V4(_) => groups.extend(ROUTER_GROUPS.map(|it| IpAddr::from([224, 0, 0, it]))),
             IpAddr::V6(ip) => {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use types::{Giid, MacAddr, NeighborRecord};
+use types::{Giid, Hop, MacAddr, NeighborRecord};
 
 /// A neighbour's MAC address, and whether packets were sent to it recently.
 #[derive(Debug)]
@@ -91,6 +91,15 @@ pub struct NeighborKey {
     pub interface: Giid,
     /// The neighbour's IP address.
     pub ip: IpAddr,
+}
+
+impl From<Hop> for NeighborKey {
+    fn from(hop: Hop) -> Self {
+        Self {
+            interface: hop.interface,
+            ip: hop.neighbor,
+        }
+    }
 }
 
 #[cfg(test)]

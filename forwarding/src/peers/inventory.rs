@@ -59,13 +59,8 @@ impl Inventory {
         }
         *latest = now;
         let room = CAPACITY.saturating_sub(ids.len());
-        ids.extend(
-            list.as_chunks::<8>()
-                .0
-                .iter()
-                .take(room)
-                .map(|it| u64::from_be_bytes(*it)),
-        );
+        let listed = list.as_chunks::<8>().0.iter().take(room);
+        ids.extend(listed.map(|it| u64::from_be_bytes(*it)));
     }
 
     /// Whether the node of `peer` that took over `at` that time has failed to list a session.

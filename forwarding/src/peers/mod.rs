@@ -51,7 +51,6 @@ pub struct PathSnapshot {
 }
 
 impl Peers {
-    /// Whether recovery of lost sessions is enabled.
     pub(crate) fn is_recovery_enabled(&self) -> bool {
         self.plan.recovery != Recovery::Disabled
     }
@@ -60,15 +59,8 @@ impl Peers {
     /// may have an earlier time.
     pub(crate) fn state_loss_times(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
-        paths
-            .flat_map(|it| {
-                [
-                    it.state.lost_at,
-                    it.state.remapped_at,
-                    it.state.taken_over_at,
-                ]
-            })
-            .flatten()
+        let times = |it: &PathState| [it.lost_at, it.remapped_at, it.taken_over_at];
+        paths.flat_map(move |it| times(&it.state)).flatten()
     }
 
     /// The shortest keepalive interval that any session may have.

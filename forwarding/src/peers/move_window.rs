@@ -20,12 +20,10 @@ pub(crate) struct MoveWindow {
 
 impl MoveWindow {
     pub(crate) fn on_sent(&mut self, now: Instant) {
-        let before = if now < self.expires_at {
-            self.unacked
-        } else {
-            0
-        };
-        (self.unacked, self.expires_at) = (before + 1, now + ACK_TIMEOUT);
+        if now >= self.expires_at {
+            self.unacked = 0;
+        }
+        (self.unacked, self.expires_at) = (self.unacked + 1, now + ACK_TIMEOUT);
     }
 
     pub(crate) const fn on_ack(&mut self) {

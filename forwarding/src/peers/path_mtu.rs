@@ -25,10 +25,8 @@ impl PathMtu {
 
     pub(crate) fn lower(&self, mtu: u16, now: Instant) {
         if mtu < self.get(now) {
-            self.0.store(
-                ((seconds(now) + LIFETIME_S) << 16) | u64::from(mtu),
-                Ordering::Relaxed,
-            );
+            let word = ((seconds(now) + LIFETIME_S) << 16) | u64::from(mtu);
+            self.0.store(word, Ordering::Relaxed);
         }
     }
 }

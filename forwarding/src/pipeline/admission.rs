@@ -39,10 +39,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             Ending::Evicted
         };
-        self.env
-            .counters
-            .session_stats
-            .record_end(&record, why, self.env.unix_ms);
+        self.env.count_end(&record, why);
         Some(record)
     }
 

@@ -19,16 +19,11 @@ use crate::state::outbox::Outbox;
 impl<O: Outbox> Pipeline<'_, O> {
     /// Handles an ARP packet: learns the sender, and replies to requests for the router's addresses.
     pub(super) fn handle_arp(&mut self, interface: &Interface, packet: arp::Packet) -> Outcome {
-        let sender = packet.sender;
-        self.check_address_conflict(interface, IpAddr::V4(sender.ip), sender.mac);
+        let (sender, sender_ip) = (packet.sender, IpAddr::V4(packet.sender.ip));
+        self.check_address_conflict(interface, sender_ip, sender.mac);
         // An ARP probe has no sender address (RFC 5227), and a host that claims a router address is not learned.
         let is_probe = sender.ip.is_unspecified();
-        let learnable = !is_probe
-            && self
-                .env
-                .topology
-                .own_address(IpAddr::V4(sender.ip))
-                .is_none();
+        let learnable = !is_probe && !self.env.topology.is_own(sender_ip);
         let announced = sender.ip == packet.target.ip;
         match packet.operation {
             arp::Operation::Reply => {
@@ -38,17 +33,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                     } else {
                         MessageKind::Reply
                     };
-                    self.learn_neighbor(interface, IpAddr::V4(sender.ip), sender.mac, kind);
+                    self.learn_neighbor(interface, sender_ip, sender.mac, kind);
                 }
             }
             arp::Operation::Request if announced => {
                 if learnable {
-                    self.learn_neighbor(
-                        interface,
-                        IpAddr::V4(sender.ip),
-                        sender.mac,
-                        MessageKind::Gratuitous,
-                    );
+                    self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Gratuitous);
                 }
             }
             arp::Operation::Request => {
@@ -57,20 +47,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                     return Outcome::Consumed;
                 };
                 if learnable {
-                    self.learn_neighbor(
-                        interface,
-                        IpAddr::V4(sender.ip),
-                        sender.mac,
-                        MessageKind::Request,
-                    );
+                    self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Request);
                 }
                 let ours = arp::Station {
                     mac,
                     ip: packet.target.ip,
                 };
-                if is_unicast_mac(sender.mac)
-                    && self.env.topology.own_address(sender.ip.into()).is_none()
-                {
+                if is_unicast_mac(sender.mac) && !self.env.topology.is_own(sender_ip) {
                     build::arp_reply(&mut self.state.scratch, ours, sender);
                     self.send_generated(interface);
                     return Outcome::Sent;
@@ -98,11 +81,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 let mac = target_mac.unwrap_or(ip.src_mac);
                 self.check_address_conflict(interface, IpAddr::V6(target), mac);
-                let ours = self
-                    .env
-                    .topology
-                    .own_on(interface, IpAddr::V6(target))
-                    .is_some();
+                let ours = self.env.topology.own_on(interface, target.into()).is_some();
                 if let (Some(kind), false) = (advertisement_kind(flags), ours) {
                     self.learn_neighbor(interface, IpAddr::V6(target), mac, kind);
                 }
@@ -135,21 +114,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_generated(interface);
             return Outcome::Sent;
         }
-        if !is_unicast_mac(requester_mac)
-            || self
-                .env
-                .topology
-                .own_on(interface, IpAddr::V6(requester))
-                .is_some()
-        {
+        if !is_unicast_mac(requester_mac) || self.env.topology.own_on(interface, ip.src).is_some() {
             return Outcome::Consumed;
         }
-        self.learn_neighbor(
-            interface,
-            IpAddr::V6(requester),
-            requester_mac,
-            MessageKind::Request,
-        );
+        self.learn_neighbor(interface, ip.src, requester_mac, MessageKind::Request);
         let requester = ndp::Station {
             mac: requester_mac,
             ip: requester,
@@ -214,7 +182,6 @@ const fn advertisement_kind(flags: AdvertisementFlags) -> Option<MessageKind> {
     }
 }
 
-/// Whether `mac` is a nonzero unicast MAC address.
 fn is_unicast_mac(mac: MacAddr) -> bool {
     !mac.is_group() && mac != MacAddr::ZERO
 }

@@ -3,6 +3,8 @@
 //! `decision.rs` decides the flow. A policy denial is silent unless a rule rejects; a missing route
 //! causes an ICMP error. Under overload, permitted first packets are queued.
 
+use std::net::IpAddr;
+
 use session::Segment;
 use session::policy::{Route, TransportEnforcement, Verdict};
 use session::table::{Hops, NewSession, SessionMatch, Slot};
@@ -10,9 +12,8 @@ use types::{
     Direction, DropReason, Endpoint, FlowKey, GroupId, Name, Peering, Protocol, SessionSyncState,
     SvrRole,
 };
-use wire::Payload;
-use wire::build;
 use wire::icmp::Cause;
+use wire::{Payload, build};
 
 use super::decision::{SessionDecision, SessionPath, ingress};
 use super::ingress::check_martian;
@@ -43,7 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Option<SessionMatch>, DropReason> {
         let env = self.env;
         check_martian(&packet.ip)?;
-        if env.topology.own_address(key.src.ip).is_some() {
+        if env.topology.is_own(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let decision = env.decider().decide(interface, key);
@@ -105,14 +106,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if dst == key.dst {
             return Ok(false);
         }
-        let owner = self
-            .env
-            .shared
-            .steering
-            .shard(&FlowKey { dst, ..*key }, Arrival::Inside);
-        Ok(self
-            .hand_to_shard(owner, packet, Stage::AtOwner(*key))?
-            .is_some())
+        let steering = &self.env.shared.steering;
+        let owner = steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside);
+        let outcome = self.hand_to_shard(owner, packet, Stage::AtOwner(*key))?;
+        Ok(outcome.is_some())
     }
 
     /// Allocates the translation of a session that involves no peer.
@@ -145,11 +142,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let context = setup.peering.as_deref().map(|it| it.context);
         let protocol = context.unwrap_or(setup.forward).protocol;
+        let group = self.env.decider().group_of(setup.hops.forward);
         let new = NewSession {
-            id: self
-                .state
-                .ids
-                .generate(self.env.decider().group_of(setup.hops.forward)),
+            id: self.state.ids.generate(group),
             forward: setup.forward,
             reverse: setup.reverse,
             ingress: setup.ingress,
@@ -250,12 +245,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 TransportEnforcement::Allow,
                 SessionSyncState::Complete | SessionSyncState::Severed,
             ) => Ok(()),
-            (
-                TransportEnforcement::Block,
-                SessionSyncState::Complete
-                | SessionSyncState::CatchingUp
-                | SessionSyncState::Severed,
-            ) => Err(DropReason::MidFlowTcp),
+            (TransportEnforcement::Block, _) => Err(DropReason::MidFlowTcp),
             (TransportEnforcement::Reset, SessionSyncState::Complete) => {
                 self.reset_sender(interface, packet)
             }
@@ -280,23 +270,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
     ) -> Result<super::Outcome, DropReason> {
         let (env, ip) = (self.env, packet.ip);
-        let key = FlowKey {
-            src: Endpoint::new(ip.src, 0),
-            dst: Endpoint::new(ip.dst, 0),
-            protocol: ip.protocol,
-        };
-        let is_transit = [ip.src, ip.dst]
-            .iter()
-            .all(|it| env.topology.own_address(*it).is_none())
+        let key = portless_key(ip.src, ip.dst, ip.protocol);
+        let is_transit = !env.topology.is_own(ip.src)
+            && !env.topology.is_own(ip.dst)
             && check_martian(&ip).is_ok();
-        let decision = env
-            .decider()
-            .decide(interface, &key)
-            .ok()
-            .filter(|it| is_transit && it.is_one_armed());
+        let decision = env.decider().decide(interface, &key).ok();
+        let decision = decision.filter(|it| is_transit && it.is_one_armed());
         let path = decision.ok_or(DropReason::UnsolicitedIcmp)?.path?;
-        let way = self.resolve_egress(packet, path.hops.forward, ip.dst)?;
-        self.send(packet, way)
+        let mode = self.resolve_egress(packet, path.hops.forward, ip.dst)?;
+        self.send(packet, mode)
     }
 }
 
@@ -306,6 +288,14 @@ pub(super) const fn reply_key(key: &FlowKey, source: Endpoint) -> FlowKey {
         src: key.dst,
         dst: source,
         protocol: key.protocol,
+    }
+}
+
+pub(super) const fn portless_key(src: IpAddr, dst: IpAddr, protocol: Protocol) -> FlowKey {
+    FlowKey {
+        src: Endpoint::new(src, 0),
+        dst: Endpoint::new(dst, 0),
+        protocol,
     }
 }
 

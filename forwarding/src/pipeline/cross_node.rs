@@ -15,6 +15,7 @@ use types::{DropReason, FlowKey, GroupId};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
+use crate::state::offload::usage_of;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -28,12 +29,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn would_be_owned_by_peer(&self, interface: &Interface, key: &FlowKey) -> bool {
         let parts = &self.env.parts;
         let is_elsewhere = |group: GroupId| !parts[group].forwards();
-        parts.stands_by()
-            && self
-                .env
-                .decider()
-                .decide(interface, key)
-                .is_ok_and(|it| it.group.is_some_and(is_elsewhere))
+        let decide = || self.env.decider().decide(interface, key);
+        parts.stands_by() && decide().is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }
 
     /// Whether the packet was received by the other node and relayed over the fabric.
@@ -43,28 +40,11 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Offers the session of a relayed packet to the other node, if moving it there would reduce fabric traffic.
     pub(super) fn offer_session_to_peer(&mut self, interface: &Interface, hit: SessionMatch) {
-        let out = &mut *self.out;
-        let offloaded_volume = |session: &Session, direction| {
-            out.offload_usage(
-                session.ingress_interface(direction),
-                &session.key(direction),
-            )
-            .volume
-        };
-        let is_reachable_from_peer = |egress| {
-            self.env
-                .shared
-                .peer_verified_interfaces
-                .lock()
-                .contains(&egress)
-        };
+        let (out, verified) = (&*self.out, &self.env.shared.peer_verified_interfaces);
+        let volume = |session: &Session, direction| usage_of(out, session, direction).volume;
+        let is_reachable = |egress| verified.lock().contains(&egress);
         let table = &mut self.state.table;
-        table.offer_transfer_if_cheaper(
-            hit,
-            interface.plan.group,
-            is_reachable_from_peer,
-            offloaded_volume,
-        );
+        table.offer_transfer_if_cheaper(hit, interface.plan.group, is_reachable, volume);
     }
 
     /// Sends a packet unchanged to the other node. A packet that came over the fabric is dropped instead, because
@@ -77,10 +57,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.came_via_fabric(interface, packet) {
             return Err(DropReason::Standby);
         }
-        if !self
-            .out
-            .relay_to_peer(interface.plan.giid, packet.frame, packet.offload)
-        {
+        let giid = interface.plan.giid;
+        if !self.out.relay_to_peer(giid, packet.frame, packet.offload) {
             return Err(DropReason::FabricDown);
         }
         self.env.counters.sent_to_peer.add(1);

@@ -97,6 +97,12 @@ impl<'a> Decider<'a> {
         &self.topology.plan.policy
     }
 
+    /// The most specific configured or dynamic route to `address`.
+    pub(crate) fn lookup(self, address: IpAddr) -> Option<fib::Route<'a>> {
+        let configured = &self.topology.plan.fib;
+        configured.lookup_with(&self.routing.fib, address)
+    }
+
     /// Decides the flow `key`, which arrives on `interface`.
     pub(super) fn decide(
         self,
@@ -145,10 +151,8 @@ impl<'a> Decider<'a> {
         key: &FlowKey,
         default: Result<(), DropReason>,
     ) -> Result<Option<&'a FirewallRule>, Refusal<'a>> {
-        let rule = self
-            .policy()
-            .firewall()
-            .first_match(&self.local_flow(interface, key));
+        let flow = self.local_flow(interface, key);
+        let rule = self.policy().firewall().first_match(&flow);
         match rule.map_or(default.err(), |it| it.action.refusal()) {
             None => Ok(rule),
             Some(reason) => Err(Refusal { reason, rule }),
@@ -229,15 +233,11 @@ impl<'a> Decider<'a> {
                     .egress
                     .is_none_or(|it| it.destination == destination)
         };
-        let Some(matched) = delivery
-            .selection
-            .service
-            .filter(|it| is_unchecked(it.service))
-        else {
+        let matched = delivery.selection.service;
+        let Some(matched) = matched.filter(|it| is_unchecked(it.service)) else {
             return;
         };
-        let fib = &self.topology.plan.fib;
-        let Some(route) = fib.lookup_with(&self.routing.fib, destination.ip) else {
+        let Some(route) = self.lookup(destination.ip) else {
             return;
         };
         let is_narrower = route.prefix.prefix_len() > matched.prefix_len;
@@ -359,10 +359,8 @@ impl<'a> Decider<'a> {
         (hop, pool): (Hop, Option<&NatPool>),
         key: &FlowKey,
     ) -> Result<Option<IpAddr>, DropReason> {
-        let egress = self
-            .topology
-            .by_giid(hop.interface)
-            .ok_or(DropReason::NoRoute)?;
+        let egress = self.topology.by_giid(hop.interface);
+        let egress = egress.ok_or(DropReason::NoRoute)?;
         if delivery.service().is_some_and(|it| !it.source_nat) {
             return Ok(None);
         }
@@ -372,10 +370,8 @@ impl<'a> Decider<'a> {
                 .address_for(delivery.selection.tenant, key.src.ip)
                 .ok_or(DropReason::NatNoPool)?,
             None if egress.plan.source_nat => {
-                egress
-                    .source_for(hop.neighbor)
-                    .ok_or(DropReason::NatNoAddress)?
-                    .ip
+                let source = egress.source_for(hop.neighbor);
+                source.ok_or(DropReason::NatNoAddress)?.ip
             }
             None => return Ok(None),
         };

@@ -16,20 +16,16 @@ use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::{Outbox, Stage};
-use crate::state::unresolved::{FirstForNeighbor, UnresolvedFrame};
+use crate::state::unresolved::FirstForNeighbor;
 
 /// How the egress stage forwards a packet.
 #[derive(Clone, Copy)]
 pub(super) enum EgressMode {
     /// Transmit the packet to a resolved neighbour.
     Transmit {
-        /// The egress interface.
         egress: PortIndex,
-        /// The destination MAC address.
         dst: MacAddr,
-        /// The source MAC address.
         src: MacAddr,
-        /// Whether the packet needs fragmentation.
         size: MtuFit,
     },
     /// The destination is one of the router's NAT addresses, so the packet re-enters the pipeline to reach an inside
@@ -56,7 +52,6 @@ impl EgressMode {
 pub(super) enum MtuFit {
     /// The packet, or each of its GSO segments, fits the MTU.
     Fits,
-    /// The packet must be fragmented.
     NeedsFragmentation,
     /// The packet exceeds the MTU and may not be fragmented.
     TooBig,
@@ -105,12 +100,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             offset_fragments(packet, mode, arrived.src.ip, leaving.src.ip)?;
         }
         if let Offload::Segments(segments) = packet.offload {
-            seed_checksum(
-                packet.frame,
-                &packet.ip,
-                (leaving.src.ip, leaving.dst.ip),
-                segments,
-            )?;
+            let addresses = (leaving.src.ip, leaving.dst.ip);
+            seed_checksum(packet.frame, &packet.ip, addresses, segments)?;
         }
         let bytes = packet.ip.ip_len();
         let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
@@ -129,10 +120,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         dst: IpAddr,
     ) -> Result<EgressMode, DropReason> {
         let env = self.env;
-        let egress = env
-            .topology
-            .by_giid(hop.interface)
-            .ok_or(DropReason::NoRoute)?;
+        let egress = env.egress_of(hop)?;
         if packet.ip.ttl <= 1 {
             self.send_icmp_error(packet, Cause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
@@ -141,11 +129,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_icmp_error(packet, Cause::NoRoute);
             return Err(DropReason::NoRoute);
         }
-        let own = env
-            .topology
-            .translates(egress)
-            .then(|| env.topology.own_address(dst));
-        if own.flatten().is_some_and(|own| own.is_nat_address) {
+        if env.topology.translates(egress)
+            && let Some(own) = env.topology.own_address(dst)
+            && own.is_nat_address
+        {
             return Ok(EgressMode::Hairpin {
                 egress: egress.port,
             });
@@ -156,10 +143,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_icmp_error(packet, Cause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
-        let neighbor = NeighborKey {
-            interface: hop.interface,
-            ip: hop.neighbor,
-        };
+        let neighbor = NeighborKey::from(hop);
         match env.neighbors.get(&neighbor) {
             Some(known) => Ok(EgressMode::Transmit {
                 egress: egress.port,
@@ -169,7 +153,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }),
             None => self
                 .queue_for_neighbor(neighbor, packet)
-                .map(|()| EgressMode::AwaitingNeighbor),
+                .map(|_| EgressMode::AwaitingNeighbor),
         }
     }
 
@@ -178,24 +162,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         neighbor: NeighborKey,
         packet: &Packet<'_>,
-    ) -> Result<(), DropReason> {
-        let held = UnresolvedFrame {
-            ingress: packet.ingress,
-            frame: packet.frame.to_vec(),
-            offload: packet.offload,
-            stage: packet.stage,
-        };
-        match self.state.pending.hold(neighbor, held, self.env.now) {
-            Some(FirstForNeighbor::Yes) => {
-                self.out.notify_neighbors(neighbor::Event::Needed {
-                    interface: neighbor.interface,
-                    ip: neighbor.ip,
-                });
-                Ok(())
-            }
-            Some(FirstForNeighbor::No) => Ok(()),
-            None => Err(DropReason::NeighborPending),
+    ) -> Result<Outcome, DropReason> {
+        let held = packet.to_held(packet.stage);
+        let first = self.state.pending.hold(neighbor, held, self.env.now);
+        if first.ok_or(DropReason::NeighborPending)? == FirstForNeighbor::Yes {
+            self.request_neighbor(neighbor);
         }
+        Ok(Outcome::Waiting)
+    }
+
+    pub(super) fn request_neighbor(&mut self, NeighborKey { interface, ip }: NeighborKey) {
+        let event = neighbor::Event::Needed { interface, ip };
+        self.out.notify_neighbors(event);
     }
 
     /// Decrements the TTL of an already translated packet, and sends it.
@@ -208,14 +186,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         match mode {
             EgressMode::AwaitingNeighbor => Ok(Outcome::Waiting),
             EgressMode::Hairpin { egress } => {
-                let frame = packet.frame.to_vec();
-                self.state.queue_follow_up(
-                    egress,
-                    frame,
-                    packet.offload,
-                    Stage::Hairpin,
-                    self.env.now,
-                );
+                let mut held = packet.to_held(Stage::Hairpin);
+                held.ingress = egress;
+                self.state.queue_follow_up(held, self.env.now);
                 Ok(Outcome::HandedOver)
             }
             EgressMode::Transmit {
@@ -240,10 +213,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         egress: PortIndex,
         size: MtuFit,
     ) -> Result<(), DropReason> {
-        let whole = packet
-            .frame
-            .get(..packet.ip.layout.end)
-            .ok_or(DropReason::Malformed)?;
+        let whole = packet.unpadded()?;
         match size {
             MtuFit::Fits => {
                 let offload = match packet.offload {
@@ -254,11 +224,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Ok(())
             }
             MtuFit::NeedsFragmentation => {
-                let mtu = self
-                    .env
-                    .topology
-                    .interface(egress)
-                    .map_or(u16::MAX, |interface| interface.plan.mtu);
+                let interface = self.env.topology.interface(egress);
+                let mtu = interface.map_or(u16::MAX, |it| it.plan.mtu);
                 let Self { state, out, .. } = self;
                 let cut = build::fragments(&mut state.scratch, whole, &packet.ip, mtu, |piece| {
                     out.transmit(egress, piece, Offload::None);
@@ -293,16 +260,12 @@ fn offset_fragments(
     inside: IpAddr,
     outside: IpAddr,
 ) -> Result<(), DropReason> {
-    let is_fragmented = packet.ip.fragment.is_some()
-        || matches!(
-            mode,
-            EgressMode::Transmit {
-                size: MtuFit::NeedsFragmentation,
-                ..
-            }
-        );
+    let will_fragment = match mode {
+        EgressMode::Transmit { size, .. } => size == MtuFit::NeedsFragmentation,
+        EgressMode::Hairpin { .. } | EgressMode::AwaitingNeighbor => false,
+    };
     if let IpAddr::V4(inside) = inside
-        && is_fragmented
+        && (packet.ip.fragment.is_some() || will_fragment)
         && outside != inside
     {
         rewrite::offset_identification(packet.frame, &packet.ip, identification_offset(inside))?;

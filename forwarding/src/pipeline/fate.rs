@@ -93,7 +93,7 @@ impl<'a> Decider<'a> {
             Some(path)
                 if path.destination != destination
                     && destination == key.dst
-                    && self.topology.own_address(destination.ip).is_some() =>
+                    && self.topology.is_own(destination.ip) =>
             {
                 current
             }

@@ -70,14 +70,8 @@ impl BatchEnv {
         if packet.ip.is_later_fragment() {
             // It has no ports. Linux discards it unless the first fragment was admitted.
             let flow = decider.local_flow(interface, &key);
-            return default.or_else(|it| {
-                decider
-                    .policy()
-                    .firewall()
-                    .may_allow(&flow)
-                    .then_some(())
-                    .ok_or(it)
-            });
+            let firewall = decider.policy().firewall();
+            return default.or_else(|it| firewall.may_allow(&flow).then_some(()).ok_or(it));
         }
         let rule = decider.decide_local(interface, &key, default);
         let rule = rule.map_err(|it| self.refuse(&from, &key, it))?;

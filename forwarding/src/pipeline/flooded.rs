@@ -21,10 +21,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let key = packet
-            .ip
-            .flow_key()
-            .filter(|_| self.accepts_flooded(interface, packet));
+        let key = packet.ip.flow_key();
+        let key = key.filter(|_| self.accepts_flooded(interface, packet));
         self.steer_flow(interface, packet, &key.ok_or(DropReason::Standby)?)
     }
 

@@ -9,6 +9,7 @@ use super::decision::ingress;
 use super::punt::flow_of;
 use crate::model::plan::PortIndex;
 use crate::state::env::BatchEnv;
+use crate::state::offload::usage_of;
 use crate::state::outbox::Outbox;
 use crate::stats::flow_records::{FlowEvent, FlowRecord};
 use crate::stats::recent_drops::RecentDrop;
@@ -42,22 +43,16 @@ const DENIALS: [DropReason; 14] = [
 impl BatchEnv {
     pub(super) fn log_start(&self, session: Option<&Session>, verdict: &Verdict<'_>) {
         if let Some((rule, session)) = verdict.firewall_rule.zip(session) {
-            let sender = (
-                session.ingress_interface(Direction::Forward),
-                verdict.tenant,
-            );
-            self.record_rule(sender, &session.context(), rule, None);
+            let giid = session.ingress_interface(Direction::Forward);
+            self.record_rule((giid, verdict.tenant), &session.context(), rule, None);
         }
         let mut log = self.counters.flow_log.lock();
         if verdict.firewall_rule.is_none() {
             log.hits.count(verdict.tenant, Some(verdict.rule));
         }
         if let Some(session) = session.filter(|_| self.recorded.starts) {
-            log.queue.push(FlowRecord::of_session(
-                FlowEvent::Start,
-                session.record(),
-                self.unix_ms,
-            ));
+            let record = FlowRecord::of_session(FlowEvent::Start, session.record(), self.unix_ms);
+            log.queue.push(record);
         }
     }
 
@@ -69,13 +64,7 @@ impl BatchEnv {
         let volumes = [Direction::Forward, Direction::Reverse].map(|direction| {
             let mut volume = session.volume(direction);
             if session.is_offloaded(direction) {
-                volume.add(
-                    out.offload_usage(
-                        session.ingress_interface(direction),
-                        &session.key(direction),
-                    )
-                    .volume,
-                );
+                volume.add(usage_of(out, session, direction).volume);
             }
             volume
         });
@@ -97,8 +86,7 @@ impl BatchEnv {
 
     pub(super) fn log_drop(&self, from: &Ingress<'_>, key: &FlowKey, reason: DropReason) {
         let policy = &self.topology.plan.policy;
-        let is_transit =
-            self.topology.own_address(key.dst.ip).is_none() || policy.is_forwarded(key);
+        let is_transit = !self.topology.is_own(key.dst.ip) || policy.is_forwarded(key);
         let selection = policy.select(from, &self.decider().service_key(key));
         let tenant = selection.tenant;
         let service = selection.service.map(|it| it.service);

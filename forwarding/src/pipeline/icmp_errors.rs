@@ -18,18 +18,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         };
         // A hairpinned packet has a router address as its source, so there is no host to notify.
-        let is_suppressed = env.topology.own_address(packet.ip.src).is_some()
+        let is_suppressed = env.topology.is_own(packet.ip.src)
             || packet.stage == Stage::Routed
             || build::icmp_error_allowed(packet.frame, &packet.ip).is_err();
         if is_suppressed {
             return;
         }
-        let source = if env.topology.own_address(packet.ip.dst).is_some() {
+        let source = if env.topology.is_own(packet.ip.dst) {
             Some(packet.ip.dst)
         } else {
-            interface
-                .source_for(packet.ip.src)
-                .map(|address| address.ip)
+            interface.source_for(packet.ip.src).map(|it| it.ip)
         };
         let Some(source) = source else { return };
         if !self.state.may_send_error(env.now) {

@@ -53,16 +53,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 /// Checks a frame with a multicast or broadcast MAC address. Only Neighbor Discovery and VRRP (handled by the heartbeat
 /// thread) pass. Unicast packets in such frames are dropped (RFC 1122 §3.3.6).
 fn check_group_frame(ip: &IpPacket) -> Result<(), DropReason> {
-    match ip.payload {
-        Payload::Ndp(_) | Payload::Vrrp => Ok(()),
-        Payload::Tcp { .. }
-        | Payload::Udp { .. }
-        | Payload::Echo { .. }
-        | Payload::IcmpError(_)
-        | Payload::OtherIcmp
-        | Payload::LaterFragment
-        | Payload::Other => Err(DropReason::Multicast),
-    }
+    let passes = matches!(ip.payload, Payload::Ndp(_) | Payload::Vrrp);
+    passes.then_some(()).ok_or(DropReason::Multicast)
 }
 
 /// Refuses martian source and destination addresses (RFC 1812 §5.3.7, RFC 4291 §2.5.6).

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol};
 use wire::rewrite;
 
+use super::classify::portless_key;
 use super::egress::mtu_fit;
 use super::ingress::check_addresses;
 use super::punt::{finished, flow_of};
@@ -32,44 +33,27 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Consumed);
         }
         let hop = env.route_from_service(&flow).ok_or(DropReason::NoRoute)?;
-        let egress = env
-            .topology
-            .by_giid(hop.interface)
-            .ok_or(DropReason::NoRoute)?;
-        let src = match env.topology.own_address(ip.src) {
-            Some(_) => ip.src,
-            None => {
-                egress
-                    .source_for(ip.dst)
-                    .ok_or(DropReason::NatNoAddress)?
-                    .ip
-            }
+        let egress = env.egress_of(hop)?;
+        let src = if env.topology.is_own(ip.src) {
+            ip.src
+        } else {
+            let source = egress.source_for(ip.dst);
+            source.ok_or(DropReason::NatNoAddress)?.ip
         };
         check_addresses(src, ip.dst)?;
-        let own = env
-            .topology
-            .own_address(src)
-            .ok_or(DropReason::MartianSource)?;
+        let own = env.topology.own_address(src);
+        let own = own.ok_or(DropReason::MartianSource)?;
         if !self.serves_address(own) {
             return Err(DropReason::Standby);
         }
-        let neighbor = NeighborKey {
-            interface: hop.interface,
-            ip: hop.neighbor,
-        };
+        let neighbor = NeighborKey::from(hop);
         let Some(known) = env.neighbors.get(&neighbor) else {
-            return self
-                .queue_for_neighbor(neighbor, packet)
-                .map(|()| Outcome::Waiting);
+            return self.queue_for_neighbor(neighbor, packet);
         };
         finished(packet)?;
         if src != ip.src {
-            rewrite::translate(
-                packet.frame,
-                &ip,
-                Endpoint::new(src, flow.src.port),
-                flow.dst,
-            )?;
+            let source = Endpoint::new(src, flow.src.port);
+            rewrite::translate(packet.frame, &ip, source, flow.dst)?;
         }
         if let Offload::Segments(segments) = packet.offload {
             seed_checksum(packet.frame, &ip, (src, ip.dst), segments)?;
@@ -116,18 +100,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             IpAddr::V4(group) if group.is_multicast() => MacAddr::multicast_v4(group),
             IpAddr::V6(group) if group.is_multicast() => MacAddr::multicast_v6(group),
             IpAddr::V4(_) | IpAddr::V6(_) => {
-                let neighbor = self.next_hop(
-                    interface,
-                    (packet.ip.src, packet.ip.dst),
-                    packet.ip.protocol,
-                )?;
+                let neighbor =
+                    self.next_hop(interface, (src, packet.ip.dst), packet.ip.protocol)?;
                 match self.env.neighbors.get(&neighbor) {
                     Some(known) => known.use_mac(),
-                    None => {
-                        return self
-                            .queue_for_neighbor(neighbor, packet)
-                            .map(|()| Outcome::Waiting);
-                    }
+                    None => return self.queue_for_neighbor(neighbor, packet),
                 }
             }
         };
@@ -145,11 +122,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         protocol: Protocol,
     ) -> Result<NeighborKey, DropReason> {
         let giid = interface.plan.giid;
-        let key = FlowKey {
-            src: Endpoint::new(src, 0),
-            dst: Endpoint::new(dst, 0),
-            protocol,
-        };
+        let key = portless_key(src, dst, protocol);
         let neighbor = if matches!(dst, IpAddr::V6(dst) if dst.is_unicast_link_local()) {
             dst
         } else {
@@ -175,12 +148,8 @@ impl BatchEnv {
             let routed = self.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());
             let is_live = |hop: &Hop| self.routing.next_hops.is_live(*hop);
             let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
-            let mut hops = self
-                .decider()
-                .uplink_hop(flow)
-                .into_iter()
-                .chain(routed)
-                .chain(uplinks.filter_map(through));
+            let preferred = self.decider().uplink_hop(flow).into_iter().chain(routed);
+            let mut hops = preferred.chain(uplinks.filter_map(through));
             hops.clone().find(is_live).or_else(|| hops.next())
         })
     }

@@ -108,10 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mac = interface.mac_for(own.kind, packet.ip.dst);
         let mac = self.env.source_mac(interface, mac);
         rewrite::set_macs(packet.frame, packet.ip.src_mac, mac);
-        let whole = packet
-            .frame
-            .get(..packet.ip.layout.end)
-            .ok_or(DropReason::Malformed)?;
+        let whole = packet.unpadded()?;
         self.out.transmit(interface.port, whole, Offload::None);
         Ok(Outcome::Sent)
     }

@@ -47,9 +47,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .state
                 .send_sessions(owner, vec![session], self.env, self.out)
         {
-            self.state
-                .migration
-                .restore(refused, self.env.now, &mut self.state.ended);
+            let (state, now) = (&mut *self.state, self.env.now);
+            state.migration.restore(refused, now, &mut state.ended);
             return Err(DropReason::QueueFull);
         }
         match self.hand_to_shard(owner, packet, Stage::AtOwner(*key))? {

@@ -55,6 +55,7 @@ use crate::model::plan::{Interface, PortIndex};
 use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
 use crate::state::outbox::{InputFrame, Outbox, Stage};
+use crate::state::unresolved::UnresolvedFrame;
 
 pub(crate) use decision::{Decider, Delivery, ingress as policy_ingress};
 pub(crate) use fate::Revalidated;
@@ -77,42 +78,49 @@ pub enum Outcome {
 
 /// A parsed packet that passes through the pipeline stages.
 pub(crate) struct Packet<'f> {
-    /// The raw frame.
     pub(crate) frame: &'f mut [u8],
-    /// The parsed IP and transport headers.
     pub(crate) ip: IpPacket,
-    /// The ingress interface.
     pub(crate) ingress: PortIndex,
-    /// The pending checksum or segmentation work.
     pub(crate) offload: Offload,
     /// The stage at which the packet entered or resumes the pipeline.
     pub(crate) stage: Stage,
 }
 
+impl Packet<'_> {
+    /// The frame without Ethernet padding.
+    fn unpadded(&self) -> Result<&[u8], DropReason> {
+        let frame = self.frame.get(..self.ip.layout.end);
+        frame.ok_or(DropReason::Malformed)
+    }
+
+    fn to_held(&self, stage: Stage) -> UnresolvedFrame {
+        UnresolvedFrame {
+            ingress: self.ingress,
+            frame: self.frame.to_vec(),
+            offload: self.offload,
+            stage,
+        }
+    }
+}
+
 /// The context that all pipeline stages share while they process a batch.
 pub(crate) struct Pipeline<'a, O> {
-    /// The read-only configuration and tables for this batch.
     pub(crate) env: &'a BatchEnv,
-    /// The shard's mutable state.
     pub(crate) state: &'a mut ShardState,
-    /// The sink for outgoing frames and events.
     pub(crate) out: &'a mut O,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Runs one frame through the pipeline.
     pub(crate) fn run(&mut self, input: InputFrame<'_>) -> Result<Outcome, DropReason> {
-        let env = self.env;
         let InputFrame {
             ingress,
             frame,
             offload,
             stage,
         } = input;
-        let interface = env
-            .topology
-            .interface(ingress)
-            .ok_or(DropReason::NotForUs)?;
+        let topology = &self.env.topology;
+        let interface = topology.interface(ingress).ok_or(DropReason::NotForUs)?;
         let parsed = parse(frame);
         // The heartbeat thread replies to liveness probes.
         if parsed.is_err() && wire::liveness::parse(frame).is_some() {
@@ -183,7 +191,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(self.handle_ndp(interface, &packet.ip, message));
         }
         if matches!(packet.ip.payload, Payload::Vrrp)
-            && (is_group || self.env.topology.own_address(packet.ip.dst).is_some())
+            && (is_group || self.env.topology.is_own(packet.ip.dst))
         {
             return Ok(Outcome::Consumed);
         }
@@ -207,7 +215,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.steer_fragment(interface, packet);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
-            return self.steer_icmp_error(interface, packet, &error.embedded.key);
+            // The error travels in the opposite direction to the packet that it quotes.
+            return self.steer_flow(interface, packet, &error.embedded.key.reversed());
         }
         match packet.ip.flow_key() {
             Some(key) => self.steer_flow(interface, packet, &key),
@@ -244,16 +253,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         match self.env.topology.own_address(packet.ip.dst) {
             Some(own) => self.handle_local(interface, packet, own),
-            None => Err(match packet.ip.payload {
-                Payload::OtherIcmp | Payload::Ndp(_) => DropReason::UnsolicitedIcmp,
-                Payload::Vrrp
-                | Payload::Other
-                | Payload::Tcp { .. }
-                | Payload::Udp { .. }
-                | Payload::Echo { .. }
-                | Payload::IcmpError(_)
-                | Payload::LaterFragment => DropReason::UnsupportedProtocol,
-            }),
+            None if matches!(packet.ip.payload, Payload::OtherIcmp | Payload::Ndp(_)) => {
+                Err(DropReason::UnsolicitedIcmp)
+            }
+            None => Err(DropReason::UnsupportedProtocol),
         }
     }
 }

@@ -56,11 +56,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             let table = env.shared.multicast.table.load();
             table.plan.check_receiver(giid, packet.ip.dst, group)?;
         }
-        Ok(env
-            .routing
-            .speaker
-            .as_ref()
-            .is_some_and(|it| it.pim.contains(&giid)))
+        let speaker = env.routing.speaker.as_ref();
+        Ok(speaker.is_some_and(|it| it.pim.contains(&giid)))
     }
 
     fn route_multicast(
@@ -79,7 +76,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         table.plan.check_sender(ingress, &ip)?;
         check_source(ip.src)?;
-        if env.topology.own_address(ip.src).is_some() || env.topology.is_broadcast(ip.src) {
+        if env.topology.is_own(ip.src) || env.topology.is_broadcast(ip.src) {
             return Err(DropReason::MartianSource);
         }
         if ip.ttl <= 1 {
@@ -100,14 +97,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // Local streams also go upstream (RFC 4605 §4.2), unless that would bypass source NAT.
         let upstream = upstream.filter(|it| {
-            env.topology
-                .by_giid(*it)
-                .is_some_and(|it| !env.topology.translates(it))
+            let uplink = env.topology.by_giid(*it);
+            uplink.is_some_and(|it| !env.topology.translates(it))
         });
-        let egress = route
-            .into_iter()
-            .flat_map(|it| it.egress.iter().copied())
-            .chain(upstream);
+        let receivers = route.into_iter().flat_map(|it| it.egress.iter().copied());
+        let egress = receivers.chain(upstream);
         self.send_copies(packet, egress.filter(|it| *it != ingress))?;
         if let Some(route) = route {
             route.packets.fetch_add(1, Ordering::Relaxed);
@@ -117,12 +111,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether at most a default route leads to the source. A provider's multicast sources often have no unicast route.
     fn is_external_source(&self, ip: &IpPacket) -> bool {
-        let route = self
-            .env
-            .topology
-            .plan
-            .fib
-            .lookup_with(&self.env.routing.fib, ip.src);
+        let route = self.env.decider().lookup(ip.src);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
     }
 
@@ -131,13 +120,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (env, giid) = (self.env, interface.plan.giid);
         let is_sample = env.shared.multicast.is_sample(giid, &packet.ip, env.now);
         // Separate limits keep Registers from displacing samples.
-        let class = (PuntService::PimData, is_sample.into());
+        let (punt, class) = (&env.shared.punt, (PuntService::PimData, is_sample.into()));
         if (is_sample || route.is_some_and(|it| it.is_registering))
-            && env
-                .shared
-                .punt
-                .charge(class, &interface.plan, env.now)
-                .is_ok()
+            && punt.charge(class, &interface.plan, env.now).is_ok()
         {
             let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
         }

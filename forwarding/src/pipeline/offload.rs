@@ -4,8 +4,6 @@ use session::table::{Session, SessionMatch};
 
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
-
-use crate::neighbors::table::NeighborKey;
 use crate::state::offload::{groups, waypoint};
 use crate::state::outbox::{Outbox, Stage};
 
@@ -18,13 +16,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let plain = packet.ip.fragment.is_none() && packet.stage != Stage::Hairpin;
         let env = self.env;
         let entry = |session: &Session| {
-            let hop = session.hop(hit.direction);
             let ingress = session.ingress_interface(hit.direction);
             // On an asymmetric path, this packet has the MAC address of another interface.
-            let expected = env
-                .topology
-                .by_giid(ingress)
-                .filter(|it| it.port != packet.ingress);
+            let expected = env.topology.by_giid(ingress);
+            let expected = expected.filter(|it| it.port != packet.ingress);
             FlowEntry {
                 ingress,
                 mac: expected.map_or(packet.ip.dst_mac, |it| it.forwarding_mac(packet.ip.dst)),
@@ -32,10 +27,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 egress_key: session.outgoing_key(hit.direction),
                 waypoint: waypoint(session, hit.direction),
                 groups: groups(env, session, hit.direction),
-                neighbor: NeighborKey {
-                    interface: hop.interface,
-                    ip: hop.neighbor,
-                },
+                neighbor: session.hop(hit.direction).into(),
             }
         };
         let is_installed = |session: &Session| self.out.is_offloaded(&entry(session));

@@ -23,7 +23,7 @@ impl BatchEnv {
                 request: false,
                 id: PING_ID
             } | Payload::IcmpError(_)
-        ) && self.topology.own_address(packet.ip.dst).is_some()
+        ) && self.topology.is_own(packet.ip.dst)
             && self.take_ping_response(packet, &flow_of(&packet.ip), 0)
     }
 
@@ -47,11 +47,8 @@ impl BatchEnv {
             return false;
         }
         let (from, error, message) = if let Payload::IcmpError(error) = ip.payload {
-            (
-                ip.src,
-                Some(error.kind),
-                frame.get(error.embedded.layout.l4..),
-            )
+            let quoted = frame.get(error.embedded.layout.l4..);
+            (ip.src, Some(error.kind), quoted)
         } else {
             (reply.src.ip, None, ip.split(frame).1.get(offset..))
         };
@@ -64,9 +61,7 @@ impl BatchEnv {
             error,
             at: self.now,
         };
-        self.shared
-            .echoes
-            .lock()
-            .answer(reply, u16::from_be_bytes([high, low]), response)
+        let sequence = u16::from_be_bytes([high, low]);
+        self.shared.echoes.lock().answer(reply, sequence, response)
     }
 }

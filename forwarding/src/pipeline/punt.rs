@@ -2,10 +2,11 @@
 
 use std::net::Ipv4Addr;
 
-use session::policy::Ingress;
-use types::{DropReason, Endpoint, FlowKey, MacAddr, Protocol};
+use types::{DropReason, FlowKey, MacAddr, Protocol};
 use wire::{IpPacket, Payload, ndp, rewrite};
 
+use super::classify::portless_key;
+use super::decision::ingress;
 use super::ingress::check_addresses;
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
@@ -29,18 +30,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.punt_to_frr(interface, packet).map(|()| true);
         }
         let service = match (&ip.payload, ip.dst.is_ipv4()) {
-            (
-                Payload::Udp {
-                    dst_port: BOOTPS, ..
-                },
-                true,
-            ) => PuntService::DhcpServer,
-            (
-                Payload::Udp {
-                    dst_port: BOOTPC, ..
-                },
-                true,
-            ) => PuntService::DhcpClient,
+            (Payload::Udp { dst_port, .. }, true) => match *dst_port {
+                BOOTPS => PuntService::DhcpServer,
+                BOOTPC => PuntService::DhcpClient,
+                _ => return Ok(false),
+            },
             (Payload::Ndp(ndp::Message::RouterSolicitation { .. }), _) => {
                 PuntService::RouterDiscovery
             }
@@ -99,27 +93,22 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(false);
         };
         let flow = flow_of(&packet.ip);
-        let ingress = Ingress {
-            interface: plan.giid,
-            tenant: plan.tenant.as_ref(),
-        };
+        let from = ingress(interface);
         let candidate = PuntCandidate {
             interface: plan,
             ip: &packet.ip,
             ports: (!packet.ip.is_later_fragment()).then_some((flow.src.port, flow.dst.port)),
             is_local: self.is_local(interface, &packet.ip),
             is_active: !plan.shared || env.role_on(interface).has_role(),
-            tenant: env.topology.plan.policy.tenant(&ingress, flow.src.ip),
+            tenant: env.topology.plan.policy.tenant(&from, flow.src.ip),
         };
         let denied = Err(DropReason::HostServiceDenied);
         let (class, default) = match (subscriber.filter)(&candidate) {
             PuntVerdict::Ignore => return Ok(false),
             // A rule cannot open a service on an interface that does not offer it, but its action and counter apply.
             PuntVerdict::Deny => {
-                return env
-                    .check_local_rules(interface, packet, denied)
-                    .and(denied)
-                    .map(|()| false);
+                env.check_local_rules(interface, packet, denied)?;
+                return Err(DropReason::HostServiceDenied);
             }
             PuntVerdict::Accept => (0, Ok(())),
             PuntVerdict::AcceptClass(class) => (class, Ok(())),
@@ -133,9 +122,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             PuntService::Dns | PuntService::Host | PuntService::Client
         ) {
             check_addresses(flow.src.ip, flow.dst.ip)?;
-            if env.topology.own_address(flow.src.ip).is_some()
-                || env.topology.is_broadcast(flow.src.ip)
-            {
+            if env.topology.is_own(flow.src.ip) || env.topology.is_broadcast(flow.src.ip) {
                 return Err(DropReason::MartianSource);
             }
             env.decider().reply_hop(interface, &flow)?;
@@ -147,11 +134,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             frame: frame.to_vec(),
             offload,
         };
-        subscriber
-            .queue
-            .offer(punted)
-            .map_err(|_| DropReason::QueueFull)?;
-        Ok(true)
+        let queued = subscriber.queue.offer(punted);
+        queued.map(|()| true).map_err(|_| DropReason::QueueFull)
     }
 
     fn is_local(&self, interface: &Interface, ip: &IpPacket) -> bool {
@@ -195,10 +179,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             Protocol::PIM => PuntService::Pim,
             Protocol(_) => PuntService::Ospf,
         };
-        self.env
-            .shared
-            .punt
-            .charge((service, 0), &interface.plan, self.env.now)?;
+        let punt = &self.env.shared.punt;
+        punt.charge((service, 0), &interface.plan, self.env.now)?;
         let (frame, offload) = finished(packet)?;
         self.out
             .punt(interface.plan.giid, frame, offload)
@@ -216,11 +198,8 @@ pub fn flow_of(ip: &IpPacket) -> FlowKey {
     if let Payload::IcmpError(error) = ip.payload {
         return error.embedded.key.reversed();
     }
-    ip.flow_key().unwrap_or(FlowKey {
-        src: Endpoint::new(ip.src, 0),
-        dst: Endpoint::new(ip.dst, 0),
-        protocol: ip.protocol,
-    })
+    ip.flow_key()
+        .unwrap_or(portless_key(ip.src, ip.dst, ip.protocol))
 }
 
 /// Completes the checksum, and returns the frame without Ethernet padding.
@@ -229,6 +208,5 @@ pub(super) fn finished<'f>(packet: &'f mut Packet<'_>) -> Result<(&'f [u8], Offl
         rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         packet.offload = Offload::None;
     }
-    let whole = packet.frame.get(..packet.ip.layout.end);
-    Ok((whole.ok_or(DropReason::Malformed)?, packet.offload))
+    Ok((packet.unpadded()?, packet.offload))
 }

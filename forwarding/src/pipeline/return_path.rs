@@ -42,12 +42,7 @@ impl Decider<'_> {
 
     /// Whether `address` has no route, only a default route, or a route through an uplink.
     pub(crate) fn is_external(self, address: IpAddr) -> bool {
-        let route = self
-            .topology
-            .plan
-            .fib
-            .lookup_with(&self.routing.fib, address);
-        route.is_none_or(|route| {
+        self.lookup(address).is_none_or(|route| {
             let mut hops = route.path.target().hops().iter();
             route.prefix.prefix_len() == 0 || hops.any(|hop| self.is_uplink(hop.interface))
         })
@@ -55,21 +50,14 @@ impl Decider<'_> {
 
     /// Whether `interface` is one of several uplinks of a service.
     pub(super) fn is_multi_wan(self, interface: types::Giid) -> bool {
-        self.topology
-            .plan
-            .policy
-            .nat()
-            .interface(interface)
-            .is_some_and(|it| it.is_multi_wan)
+        let rules = self.policy().nat().interface(interface);
+        rules.is_some_and(|it| it.is_multi_wan)
     }
 
     /// Whether `interface` has source NAT or is one of several uplinks.
     pub(crate) fn is_uplink(self, interface: types::Giid) -> bool {
-        self.is_multi_wan(interface)
-            || self
-                .topology
-                .by_giid(interface)
-                .is_some_and(|it| self.topology.translates(it))
+        let translates = |it: &Interface| self.topology.translates(it);
+        self.is_multi_wan(interface) || self.topology.by_giid(interface).is_some_and(translates)
     }
 
     /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
@@ -90,9 +78,8 @@ impl Decider<'_> {
     ) -> Result<Hop, DropReason> {
         self.reverse_hop(interface, key).or_else(|reason| {
             let is_equivalent = |giid| {
-                self.topology
-                    .by_giid(giid)
-                    .is_some_and(|other| self.are_equivalent(interface, other, key.src.ip))
+                let other = self.topology.by_giid(giid);
+                other.is_some_and(|it| self.are_equivalent(interface, it, key.src.ip))
             };
             let hop = self.route(key.src.ip, key, is_equivalent);
             // A host of a connected subnet cannot be behind another interface.
@@ -105,11 +92,7 @@ impl Decider<'_> {
         let policy = &self.topology.plan.policy;
         let tenant = policy.tenant(&ingress(one), source);
         let is_internet = || {
-            let route = self
-                .topology
-                .plan
-                .fib
-                .lookup_with(&self.routing.fib, source);
+            let route = self.lookup(source);
             route.is_some_and(|it| it.prefix.prefix_len() == 0)
         };
         self.topology.translates(one) == self.topology.translates(other)
@@ -145,9 +128,7 @@ impl Decider<'_> {
         }
         .closed()
         .neighbor;
-        let has_default = self
-            .route(unspecified, key, |giid| giid == ingress)
-            .is_some();
+        let has_default = self.route(unspecified, key, |it| it == ingress).is_some();
         let is_local_tenant = tenant.is_some() && reverse.neighbor == key.src.ip;
         self.topology.translates(interface) || has_default && !is_local_tenant
     }

@@ -50,10 +50,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(key) = packet.ip.flow_key().filter(|_| self.env.parts.forwards()) else {
             return false;
         };
-        let is_dead = |Hop {
-                           interface,
-                           neighbor: ip,
-                       }| NeighborKey { interface, ip } == dead;
+        let is_dead = |hop: Hop| NeighborKey::from(hop) == dead;
         let known = self.lookup_current_session(&key);
         let hop = known.and_then(|hit| Some(self.state.table.get(hit.slot)?.hop(hit.direction)));
         if hop.is_some_and(|hop| !is_dead(hop)) {
@@ -86,14 +83,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         // Evict the flow from the fast path now: the removal of an ended session is batched, and the ACK could arrive
         // first.
         if let Some(hops) = self.state.table.get(slot).map(Session::hops) {
-            self.state.table.reroute(
-                slot,
-                Hops {
-                    forward: hops.forward.closed(),
-                    ..hops
-                },
-                env.now,
-            );
+            let forward = hops.forward.closed();
+            let closed = Hops { forward, ..hops };
+            self.state.table.reroute(slot, closed, env.now);
             self.state.evict_offloaded(self.out);
         }
         if let Some(session) = self.state.table.get(slot)
@@ -102,15 +94,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Some(TcpState::Established | TcpState::FinWait(_))
             )
         {
-            let (key, back) = (
-                session.key(Direction::Forward),
-                session.hop(Direction::Reverse),
-            );
+            let key = session.key(Direction::Forward);
+            let back = session.hop(Direction::Reverse);
             self.state.aborted.insert(&key);
-            let neighbor = env.neighbors.get(&NeighborKey {
-                interface: back.interface,
-                ip: back.neighbor,
-            });
+            let neighbor = env.neighbors.get(&back.into());
             if let Some((neighbor, interface)) = neighbor.zip(env.topology.by_giid(back.interface))
             {
                 let from = (interface.forwarding_mac(key.dst.ip), key.dst.ip);
@@ -128,10 +115,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.env.log_end(session, Some(reason), &*self.out);
         }
         if let Some(record) = self.state.table.remove(slot) {
-            self.env
-                .counters
-                .session_stats
-                .record_end(&record, reason, self.env.unix_ms);
+            self.env.count_end(&record, reason);
             self.state.ended.push(record);
         }
         self.env.shared.release(&mut self.state.ended, self.env.now);

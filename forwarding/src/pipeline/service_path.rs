@@ -68,11 +68,7 @@ impl<'a> Decider<'a> {
 
     /// All of the FIB's paths to `destination`, with those of floating static routes.
     pub(crate) fn fib_egresses(self, destination: Endpoint) -> impl Iterator<Item = Egress<'a>> {
-        let route = self
-            .topology
-            .plan
-            .fib
-            .lookup_with(&self.routing.fib, destination.ip);
+        let route = self.lookup(destination.ip);
         let backup = self.routing.next_hops.live_routes.lookup(destination.ip);
         let backup =
             backup.filter(|it| route.as_ref().is_some_and(|best| best.prefix == it.prefix));
@@ -102,29 +98,17 @@ impl<'a> Decider<'a> {
 
     /// The uplink for the router's own traffic: that of the matching service, unless the FIB has more than a default route.
     pub(super) fn uplink_hop(self, key: &FlowKey) -> Option<Hop> {
-        let plan = &self.topology.plan;
-        let is_routed = plan
-            .fib
-            .lookup_with(&self.routing.fib, key.dst.ip)
-            .is_some_and(|it| it.prefix.prefix_len() > 0);
-        let routes = plan
-            .policy
-            .routes_to(key)
-            .filter(|it| !is_routed && !it.has_target())?;
+        let best = self.lookup(key.dst.ip);
+        let is_routed = best.is_some_and(|it| it.prefix.prefix_len() > 0);
+        let routes = self.policy().routes_to(key);
+        let routes = routes.filter(|it| !is_routed && !it.has_target())?;
         // Later fragments have no port, and must take the same uplink.
         let portless = FlowKey {
             src: Endpoint::new(key.src.ip, 0),
             ..*key
         };
-        Some(
-            routes
-                .choose(
-                    (None, &portless),
-                    |route| self.resolve(route, key),
-                    |_| false,
-                )?
-                .hop,
-        )
+        let chosen = routes.choose((None, &portless), |it| self.resolve(it, key), |_| false);
+        Some(chosen?.hop)
     }
 
     /// Whether `hop` is dead, or fails the probes of one of the flow's service-routes.
@@ -155,9 +139,8 @@ impl<'a> Decider<'a> {
         next: &'a NextHop,
         destination: Endpoint,
     ) -> Option<Egress<'a>> {
-        self.topology
-            .by_giid(next.interface)?
-            .source_for(destination.ip)?;
+        let interface = self.topology.by_giid(next.interface)?;
+        interface.source_for(destination.ip)?;
         let hop = Hop {
             interface: next.interface,
             neighbor: next.neighbor(destination.ip),
@@ -197,16 +180,14 @@ impl BatchEnv {
                 request: false,
                 id: ECHO_ID
             }
-        ) || self.topology.own_address(ip.dst).is_none()
+        ) || !self.topology.is_own(ip.dst)
         {
             return false;
         }
         let Some(&[.., high, low]) = ip.l4(packet.frame).first_chunk::<8>() else {
             return false;
         };
-        self.shared
-            .path_probes
-            .lock()
-            .answered(ip.src, u16::from_be_bytes([high, low]), self.now)
+        let mut probes = self.shared.path_probes.lock();
+        probes.answered(ip.src, u16::from_be_bytes([high, low]), self.now)
     }
 }

@@ -94,37 +94,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         interface: &Interface,
     ) -> Result<(), DropReason> {
-        let session = self
-            .state
-            .table
-            .get(hit.slot)
-            .ok_or(DropReason::MartianSource)?;
+        let session = self.state.table.get(hit.slot);
+        let session = session.ok_or(DropReason::MartianSource)?;
         if session.ingress_interface(hit.direction) == interface.plan.giid {
             return Ok(());
         }
         if session.peered().is_some() {
             return Err(DropReason::MartianSource);
         }
-        self.env
-            .decider()
-            .return_hop(interface, &session.key(hit.direction))
-            .map(drop)
+        let key = session.key(hit.direction);
+        self.env.decider().return_hop(interface, &key).map(drop)
     }
 }
 
 /// Classifies a TCP packet by its flags; `None` for other protocols and non-first fragments.
 pub(super) fn segment(ip: &IpPacket) -> Result<Option<Segment>, DropReason> {
-    match ip.payload {
-        Payload::Tcp { flags, .. } => Segment::from_flags(flags.0)
-            .map(Some)
-            .ok_or(DropReason::InvalidTcp),
-        Payload::Udp { .. }
-        | Payload::Echo { .. }
-        | Payload::IcmpError(_)
-        | Payload::Ndp(_)
-        | Payload::OtherIcmp
-        | Payload::Vrrp
-        | Payload::LaterFragment
-        | Payload::Other => Ok(None),
-    }
+    let Payload::Tcp { flags, .. } = ip.payload else {
+        return Ok(None);
+    };
+    let segment = Segment::from_flags(flags.0);
+    segment.map(Some).ok_or(DropReason::InvalidTcp)
 }

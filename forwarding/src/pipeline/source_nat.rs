@@ -28,15 +28,9 @@ const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 impl BatchEnv {
     /// The MAC address for proxy ARP and ND replies about a NAT address that no interface has; `None` on standby.
     pub(super) fn proxy_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
-        let is_ours = self.role_on(interface).forwards();
-        (is_ours
-            && self
-                .topology
-                .plan
-                .policy
-                .nat()
-                .is_proxied(interface.plan.giid, address))
-        .then(|| interface.forwarding_mac(address))
+        let rules = self.topology.plan.policy.nat();
+        (self.role_on(interface).forwards() && rules.is_proxied(interface.plan.giid, address))
+            .then(|| interface.forwarding_mac(address))
     }
 }
 
@@ -112,20 +106,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Endpoint, DropReason> {
         let env = self.env;
         let public = |port| Endpoint::new(external, port);
-        let is_unused = |port| {
-            env.shared
-                .steering
-                .aliases
-                .get(&reply_key(key, public(port)))
-                .is_none()
-        };
+        let (aliases, policy) = (&env.shared.steering.aliases, &env.topology.plan.policy);
+        let is_unused = |port| aliases.get(&reply_key(key, public(port))).is_none();
         let has_skipped = Cell::new(false);
         let is_preferred = |port| {
-            let is_reserved = env
-                .topology
-                .plan
-                .policy
-                .is_reserved(key.protocol, public(port));
+            let is_reserved = policy.is_reserved(key.protocol, public(port));
             has_skipped.set(has_skipped.get() || is_reserved);
             !is_reserved && is_unused(port)
         };
@@ -159,18 +144,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.release_translation(*key, reply_key(key, outside));
     }
 
-    /// Steers an ICMP error to the shard of the session that it quotes.
-    pub(super) fn steer_icmp_error(
-        &mut self,
-        interface: &Interface,
-        packet: &mut Packet<'_>,
-        quoted: &FlowKey,
-    ) -> Result<Outcome, DropReason> {
-        // The error travels in the opposite direction to the packet that it quotes.
-        let key = quoted.reversed();
-        self.steer_flow(interface, packet, &key)
-    }
-
     /// Translates and forwards an ICMP error about the session of `key`. The error neither refreshes nor ends the
     /// session (RFC 5508 REQ-4, RFC 5382 REQ-10).
     pub(super) fn pass_icmp_error(
@@ -187,15 +160,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.is_owned_by_peer(hit) {
             return self.relay_to_owner_node(interface, packet);
         }
-        let session = self
-            .state
-            .table
-            .get(hit.slot)
-            .ok_or(DropReason::UnsolicitedIcmp)?;
+        let session = self.state.table.get(hit.slot);
+        let session = session.ok_or(DropReason::UnsolicitedIcmp)?;
         if session.is_encrypted() {
             return self.encrypted_icmp_error(packet, hit, error.kind);
         }
-        let FlowKey { src, dst, protocol } = session.outgoing_key(hit.direction);
+        let leaving = session.outgoing_key(hit.direction);
+        let FlowKey { src, dst, protocol } = leaving;
         // An echo is carried to an SVR peer in UDP, and an error about that UDP packet does not apply to the echo.
         if protocol != key.protocol {
             return Err(DropReason::UnsolicitedIcmp);
@@ -212,10 +183,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             packet.ip.src
         };
-        if self
-            .env
-            .take_ping_response(packet, &FlowKey { src, dst, protocol }, 0)
-        {
+        if self.env.take_ping_response(packet, &leaving, 0) {
             return Ok(Outcome::Consumed);
         }
         let mode = self.resolve_egress(packet, hop, dst.ip)?;
@@ -223,15 +191,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Waiting);
         }
         let quoted = error.embedded.key;
-        if (dst, src) != (quoted.src, quoted.dst)
-            || (outer_src, dst.ip) != (packet.ip.src, packet.ip.dst)
-        {
-            rewrite::translate_icmp_error(
-                packet.frame,
-                &packet.ip,
-                (outer_src, dst.ip),
-                (dst, src),
-            )?;
+        let outer = (outer_src, dst.ip);
+        if (dst, src) != (quoted.src, quoted.dst) || outer != (packet.ip.src, packet.ip.dst) {
+            rewrite::translate_icmp_error(packet.frame, &packet.ip, outer, (dst, src))?;
         }
         self.send(packet, mode)
     }

@@ -14,6 +14,7 @@ use crate::model::plan::Interface;
 use crate::state::fragments::HeldFragment;
 use crate::state::outbox::{InputFrame, Outbox, Stage};
 use crate::state::steering::{Arrival, ShardIndex};
+use crate::state::unresolved::UnresolvedFrame;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Hands a packet to the shard that owns the flow `key`, or processes it if this shard does.
@@ -23,11 +24,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let owner = self
-            .env
-            .shared
-            .steering
-            .shard(key, self.arrival(interface, key));
+        let arrival = self.arrival(interface, key);
+        let owner = self.env.shared.steering.shard(key, arrival);
         if let Some(elsewhere) = self.hand_to_shard(owner, packet, Stage::Flow(*key))? {
             return Ok(elsewhere);
         }
@@ -54,12 +52,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(elsewhere) = self.hand_to_shard(home, packet, Stage::Fragment)? {
             return Ok(elsewhere);
         }
+        let (fragments, now) = (&mut self.state.fragments, self.env.now);
         let key = if packet.ip.is_later_fragment() {
-            match self
-                .state
-                .fragments
-                .on_later_fragment(datagram, fragment.offset, self.env.now)
-            {
+            match fragments.on_later_fragment(datagram, fragment.offset, now) {
                 LaterFragmentAction::Known(key) => key,
                 LaterFragmentAction::Wait => return self.hold_fragment(datagram, packet),
                 LaterFragmentAction::Full => return Err(DropReason::FragmentTableFull),
@@ -69,11 +64,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             let Some(key) = packet.ip.flow_key() else {
                 return self.handle_without_flow_key(interface, packet);
             };
-            match self
-                .state
-                .fragments
-                .on_first_fragment(datagram, key, self.env.now)
-            {
+            match fragments.on_first_fragment(datagram, key, now) {
                 FirstFragmentResult::Remembered => {}
                 FirstFragmentResult::Awaited => self.release_fragments(datagram),
                 FirstFragmentResult::Full => return Err(DropReason::FragmentTableFull),
@@ -124,24 +115,23 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Resumes the fragments that arrived before the first fragment of `datagram`.
     fn release_fragments(&mut self, datagram: FragmentKey) {
         for held in self.state.held_fragments.take(&datagram) {
-            let (ingress, frame) = (held.ingress, held.frame);
-            self.state.queue_follow_up(
-                ingress,
-                frame,
-                Offload::None,
-                Stage::Fragment,
-                self.env.now,
-            );
+            let held = UnresolvedFrame {
+                ingress: held.ingress,
+                frame: held.frame,
+                offload: Offload::None,
+                stage: Stage::Fragment,
+            };
+            self.state.queue_follow_up(held, self.env.now);
         }
     }
 
     /// Determines how the shard of a packet that arrived on `interface` is derived from its key.
     pub(super) fn arrival(&self, interface: &Interface, key: &FlowKey) -> Arrival {
-        if let Some(lane) = self.env.shared.steering.aliased(key) {
-            return Arrival::Aliased(lane);
+        if let Some(bucket) = self.env.shared.steering.aliased(key) {
+            return Arrival::Aliased(bucket);
         }
         match self.waypoint_bucket(interface, key) {
-            Some(lane) => Arrival::Waypoint(lane),
+            Some(bucket) => Arrival::Waypoint(bucket),
             None if self.env.topology.translates(interface) => Arrival::Outside,
             None => Arrival::Inside,
         }

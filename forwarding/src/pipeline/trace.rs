@@ -11,7 +11,6 @@ use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress};
 use super::ingress::check_addresses;
 use crate::model::plan::{AddressKind, Interface, OwnAddress, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
-use crate::neighbors::table::NeighborKey;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
@@ -63,17 +62,13 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn owns_new_flow(&self, interface: &Interface, key: &FlowKey) -> bool {
         let steering = &self.env.shared.steering;
-        let owner = match self
-            .env
-            .decider()
-            .decide(interface, key)
-            .map_err(DropReason::from)
-            .and_then(|it| it.path)
-        {
-            Ok(SessionPath {
-                destination: dst, ..
-            }) if dst != key.dst => steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside),
-            Ok(_) | Err(_) => steering.shard(key, self.arrival(interface, key)),
+        let decision = self.env.decider().decide(interface, key).ok();
+        let path = decision.and_then(|it| it.path.ok());
+        let owner = match path.map(|it| it.destination) {
+            Some(dst) if dst != key.dst => {
+                steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside)
+            }
+            Some(_) | None => steering.shard(key, self.arrival(interface, key)),
         };
         owner == self.env.index
     }
@@ -87,10 +82,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<(Hop, bool), DropReason> {
         self.check_arrival_interface(hit, interface)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let (key, leaving) = (
-            session.key(hit.direction),
-            session.outgoing_key(hit.direction),
-        );
+        let key = session.key(hit.direction);
+        let leaving = session.outgoing_key(hit.direction);
         trace.service = Some(session.service().clone());
         if hit.direction == types::Direction::Forward
             && let Ok(decision) =
@@ -126,7 +119,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::UnsupportedProtocol);
         }
         check_addresses(key.src.ip, key.dst.ip)?;
-        if env.topology.own_address(key.src.ip).is_some() {
+        if env.topology.is_own(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let selection = policy.select(&ingress(interface), &env.decider().service_key(key));
@@ -153,12 +146,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             self.trace_limits(key)?;
             let is_encrypted = self.encrypts(decision.verdict.service);
-            let wiring = self.setup_peer_session(interface, key, preference, is_encrypted)?;
-            trace.route = wiring.peering.map(|it| TraceRoute::Peer {
+            let setup = self.setup_peer_session(interface, key, preference, is_encrypted)?;
+            trace.route = setup.peering.map(|it| TraceRoute::Peer {
                 name: it.peer.clone(),
                 is_encrypted,
             });
-            return Ok((wiring.hops.forward, true));
+            return Ok((setup.hops.forward, true));
         }
         trace.route = env.trace_route(&decision, key);
         let path = decision.path?;
@@ -184,13 +177,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(external) = path.external else {
             return Ok(());
         };
-        let (shared, inside) = (
-            &self.env.shared,
-            FlowKey {
-                dst: path.destination,
-                ..*key
-            },
-        );
+        let (shared, dst, now) = (&self.env.shared, path.destination, self.env.now);
+        let inside = FlowKey { dst, ..*key };
         if !shared.steering.has_port_blocks(external) {
             let reply = reply_key(&inside, Endpoint::new(external, 0));
             let is_taken =
@@ -201,10 +189,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Ok(())
             };
         }
-        let checked = shared
-            .nat
-            .lock()
-            .check_flow(&inside, external, self.env.now);
+        let checked = shared.nat.lock().check_flow(&inside, external, now);
         if checked == Err(DropReason::NatExhausted)
             && self.can_evict(&inside, Shortage::Ports(external))
         {
@@ -220,25 +205,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         running: &Topology,
         trace: &mut Trace,
     ) -> Result<(), DropReason> {
-        let (
-            env,
-            Hop {
-                interface,
-                neighbor: ip,
-            },
-        ) = (self.env, hop);
+        let (env, interface, ip) = (self.env, hop.interface, hop.neighbor);
         let egress = env.topology.by_giid(interface).filter(|_| !hop.is_closed());
         let egress = egress.ok_or(DropReason::NoRoute)?;
         trace.egress = Some(egress.plan.name.clone());
         // A hairpinned packet does not leave.
-        if env.topology.own_address(ip).is_some() {
+        if env.topology.is_own(ip) {
             return Ok(());
         }
         trace.next_hop = Some((ip, NextHopState::Unreachable));
         if env.routing.next_hops.links_down.contains(&interface) {
             return Err(DropReason::EgressDown);
         }
-        let is_known = env.neighbors.get(&NeighborKey { interface, ip }).is_some();
+        let is_known = env.neighbors.get(&hop.into()).is_some();
         if env.shared.unresponsive_gateways.lock().contains(&hop) || !(is_known || is_live) {
             return Err(DropReason::NeighborUnreachable);
         }
@@ -250,8 +229,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             (true, true) => NextHopState::Resolved,
             (true, false) => NextHopState::Failing,
             (false, _) if can_ask => {
-                self.out
-                    .notify_neighbors(neighbor::Event::Needed { interface, ip });
+                self.request_neighbor(hop.into());
                 NextHopState::Resolving
             }
             (false, _) => NextHopState::Unresolved,
@@ -280,11 +258,7 @@ impl BatchEnv {
                 Some(name.map_or(TraceRoute::Undelivered, TraceRoute::Service))
             }
             Route::Learned => {
-                let entry = self
-                    .topology
-                    .plan
-                    .fib
-                    .lookup_with(&self.routing.fib, key.dst.ip)?;
+                let entry = self.decider().lookup(key.dst.ip)?;
                 Some(TraceRoute::Fib(entry.prefix, entry.path.origin()))
             }
             Route::Peers(_) => None,
@@ -335,12 +309,8 @@ impl BatchEnv {
         ip: &IpPacket,
         rules: &mut impl FnMut(Result<(), DropReason>) -> Result<(), DropReason>,
     ) -> Option<Result<(), DropReason>> {
-        if self
-            .routing
-            .speaker
-            .as_ref()
-            .is_some_and(|it| it.accepts(interface.plan.giid, ip))
-        {
+        let (speaker, policy) = (self.routing.speaker.as_ref(), &self.topology.plan.policy);
+        if speaker.is_some_and(|it| it.accepts(interface.plan.giid, ip)) {
             return Some(Ok(()));
         }
         let candidate = PuntCandidate {
@@ -349,11 +319,7 @@ impl BatchEnv {
             ports: Some((key.src.port, key.dst.port)),
             is_local: true,
             is_active: true,
-            tenant: self
-                .topology
-                .plan
-                .policy
-                .tenant(&ingress(interface), key.src.ip),
+            tenant: policy.tenant(&ingress(interface), key.src.ip),
         };
         let services: &[_] = match (key.protocol, key.dst.port) {
             (Protocol::UDP, super::punt::BOOTPS) if key.dst.ip.is_ipv4() => {

@@ -8,6 +8,7 @@ use types::{Direction, DropReason, ForwardingState, Instant};
 use crate::neighbors::table::NeighborKey;
 use crate::shard::Shard;
 use crate::state::local::ShardState;
+use crate::state::offload::usage_of;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
@@ -27,10 +28,8 @@ impl Shard {
         let forgotten_at = self.state.usage_reset_at;
         let ShardState { table, ended, .. } = &mut self.state;
         // A draining node does not see the packets that the new active node forwards, so it expires no sessions.
-        let is_leaving = self
-            .env
-            .parts
-            .any(|part| matches!(part, ForwardingState::Draining(_)));
+        let parts = &self.env.parts;
+        let is_leaving = parts.any(|it| matches!(it, ForwardingState::Draining(_)));
         let more = !is_leaving
             && table.expire_with(
                 now,
@@ -38,13 +37,7 @@ impl Shard {
                 ended,
                 |session| {
                     let directions = [Direction::Forward, Direction::Reverse];
-                    let usage = |direction| {
-                        out.offload_usage(
-                            session.ingress_interface(direction),
-                            &session.key(direction),
-                        )
-                    };
-                    let seen = directions.map(|direction| usage(direction).last_packet_at);
+                    let seen = directions.map(|it| usage_of(&*out, session, it).last_packet_at);
                     // A generation change may have erased the fast path's timestamp of either direction.
                     seen.into_iter().flatten().chain([forgotten_at]).max()
                 },
@@ -52,11 +45,7 @@ impl Shard {
             );
         self.state.evict_offloaded(out);
         for record in &self.state.ended {
-            let why = Ending::of_expired(record);
-            self.env
-                .counters
-                .session_stats
-                .record_end(record, why, self.env.unix_ms);
+            self.env.count_end(record, Ending::of_expired(record));
         }
         self.env.shared.release(&mut self.state.ended, now);
         for (neighbor, held) in self.state.pending.expire(now) {
@@ -122,14 +111,9 @@ impl Shard {
 
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.
     pub(crate) fn sample_traffic(&mut self, out: &impl Outbox) -> Instant {
-        self.state
-            .table
-            .scan_traffic(self.env.now, |session, direction| {
-                out.offload_usage(
-                    session.ingress_interface(direction),
-                    &session.key(direction),
-                )
-                .volume
-            })
+        let table = &mut self.state.table;
+        table.scan_traffic(self.env.now, |session, direction| {
+            usage_of(out, session, direction).volume
+        })
     }
 }

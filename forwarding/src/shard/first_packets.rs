@@ -44,9 +44,7 @@ impl Shard {
                     since: input.queued_at,
                 });
             }
-            self.env.counters.drops.count(DropReason::QueueTimeout);
-            self.env
-                .capture_drop(input.ingress, &input.frame, DropReason::QueueTimeout);
+            self.env.drop_queued(input, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.state.is_overloaded = false;

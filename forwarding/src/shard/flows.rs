@@ -83,15 +83,10 @@ impl Shard {
             }
             let slots = scan.next..(scan.next + SCAN_SLOTS).min(table.slot_count());
             (scan.next, scan.due) = (slots.end, env.now + SCAN_INTERVAL);
-            for session in
-                slots.filter_map(|place| Some(table.get(table.slot_at(place)?)?.record()))
-            {
+            for session in slots.filter_map(|it| Some(table.get(table.slot_at(it)?)?.record())) {
                 if session.id.group() == group && session.opened_unix_ms < scan.unix_ms {
-                    log.queue.push(FlowRecord::of_session(
-                        FlowEvent::Takeover,
-                        session,
-                        scan.unix_ms,
-                    ));
+                    let record = FlowRecord::of_session(FlowEvent::Takeover, session, scan.unix_ms);
+                    log.queue.push(record);
                 }
             }
         }

@@ -31,10 +31,8 @@ impl Shard {
         self.state.shards = shards;
         let limit = shard_limit(self.env.topology.plan.limits.max_sessions, shards);
         let epochs = PerGroup(self.env.parts.0.map(ForwardingState::epoch));
-        let table = self
-            .state
-            .table
-            .replace_with_empty(limit, epochs, self.env.now);
+        let now = self.env.now;
+        let table = self.state.table.replace_with_empty(limit, epochs, now);
         self.state.migration.start(table);
         self.apply_limits();
         // Incoming sessions may not have been revalidated by their previous shard.
@@ -86,7 +84,7 @@ impl Shard {
     pub fn hand_over_pending_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
         for held in state.pending.take_resolved(|_| true) {
-            state.queue_follow_up(held.ingress, held.frame, held.offload, held.stage, env.now);
+            state.queue_follow_up(held, env.now);
         }
         self.drain_follow_ups(out);
     }

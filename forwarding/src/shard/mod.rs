@@ -149,9 +149,7 @@ impl Shard {
             && (waited > QUEUE_TIMEOUT || backlog >= OVERLOAD_BACKLOG || is_resharding())
         {
             self.env.counters.packets.add(1);
-            self.env.counters.drops.count(DropReason::QueueTimeout);
-            self.env
-                .capture_drop(input.ingress, &input.frame, DropReason::QueueTimeout);
+            self.env.drop_queued(input, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.process(input.as_input(), out)
@@ -206,24 +204,15 @@ impl Shard {
     /// Like `run`, for a frame that was already counted on arrival.
     fn run_counted(
         &mut self,
-        InputFrame {
-            ingress,
-            frame,
-            offload,
-            stage,
-        }: InputFrame<'_>,
+        input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        let mut pipeline = Pipeline {
-            env: &self.env,
-            state: &mut self.state,
-            out,
-        };
-        let result = pipeline.run(InputFrame {
+        let (ingress, frame) = (input.ingress, input.frame);
+        let result = self.pipeline(out).run(InputFrame {
             ingress,
             frame,
-            offload,
-            stage,
+            offload: input.offload,
+            stage: input.stage,
         });
         self.state.evict_offloaded(out);
         if let Err(reason) = result {
@@ -250,7 +239,7 @@ impl Shard {
             .take_resolved(|neighbor| env.neighbors.get(neighbor).is_some());
         for held in known {
             env.counters.resumed.add(1);
-            state.queue_follow_up(held.ingress, held.frame, held.offload, held.stage, env.now);
+            state.queue_follow_up(held, env.now);
         }
         self.drain_follow_ups(out);
     }
@@ -271,16 +260,10 @@ impl Shard {
                 offload: held.offload,
                 stage: held.stage,
             };
-            let mut pipeline = Pipeline {
-                env: &self.env,
-                state: &mut self.state,
-                out,
-            };
+            let mut pipeline = self.pipeline(out);
             if pipeline.has_other_next_hop(&packet, neighbor) {
-                let now = self.env.now;
                 self.env.counters.resumed.add(1);
-                self.state
-                    .queue_follow_up(held.ingress, held.frame, held.offload, held.stage, now);
+                self.state.queue_follow_up(held, self.env.now);
                 return;
             }
             pipeline.send_icmp_error(&packet, Cause::AddressUnreachable);

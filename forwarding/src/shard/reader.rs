@@ -6,6 +6,7 @@ use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, Volume};
 
 use crate::shard::replicate::TableReport;
 use crate::state::local::ShardState;
+use crate::state::offload::usage_of;
 use crate::state::outbox::Outbox;
 
 /// The table slots scanned per chunk of a session list, which takes a worker a few hundred microseconds.
@@ -79,9 +80,7 @@ impl TableReader<'_> {
             let mut volume = |direction| {
                 let mut volume = session.volume(direction);
                 if session.is_offloaded(direction) {
-                    let (ingress, key) =
-                        (session.ingress_interface(direction), session.key(direction));
-                    let usage = out.offload_usage(ingress, &key);
+                    let usage = usage_of(out, session, direction);
                     volume.add(usage.volume);
                     last = last.max(usage.last_packet_at);
                 }
@@ -112,11 +111,8 @@ impl TableReader<'_> {
 
     /// Returns one chunk of the audit listing for `shards`, and the start of the next chunk.
     pub fn audit_chunk(&self, shards: &ShardSet, from: u32) -> (Vec<AuditEntry>, Option<u32>) {
-        let mut held = Vec::new();
-        let next = self
-            .0
-            .table
-            .list_for_audit(shards, from, AUDIT_CHUNK_SLOTS, &mut held);
+        let (table, mut held) = (&self.0.table, Vec::new());
+        let next = table.list_for_audit(shards, from, AUDIT_CHUNK_SLOTS, &mut held);
         (held, next)
     }
 }

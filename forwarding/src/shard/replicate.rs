@@ -78,16 +78,9 @@ impl Shard {
             counts.count(repaired);
             self.state.evict_offloaded(out);
             self.env.shared.release(&mut self.state.ended, now);
-            let added = match repaired {
-                RepairOutcome::Added(slot) => self.state.table.get(slot),
-                RepairOutcome::Outdated
-                | RepairOutcome::Replaced(_)
-                | RepairOutcome::Removed
-                | RepairOutcome::Republished
-                | RepairOutcome::RemovalRepublished
-                | RepairOutcome::Full => None,
-            };
-            if let Some(session) = added {
+            if let RepairOutcome::Added(slot) = repaired
+                && let Some(session) = self.state.table.get(slot)
+            {
                 NatBatch::new(&self.env.shared, now).reserve(&session.translation());
             }
             if let RepairOutcome::Added(slot) | RepairOutcome::Replaced(slot) = repaired {
@@ -105,10 +98,8 @@ impl Shard {
             self.env.shared.inherited_peers.record_changes(changes);
         }
         let now = self.env.now;
-        let (collisions, moves_in) = (
-            self.state.table.collisions(),
-            self.state.table.transfers_in(),
-        );
+        let collisions = self.state.table.collisions();
+        let moves_in = self.state.table.transfers_in();
         let mut nat = NatBatch::new(&self.env.shared, now);
         let (forwards, mut unchecked) = (self.env.parts.forwards(), Vec::new());
         let mut ahead = changes.chunks(PREFETCH_BATCH);
@@ -149,16 +140,14 @@ impl Shard {
             self.revalidate_and_offload(slot, out);
         }
         let collisions = self.state.table.collisions() - collisions;
-        self.env.counters.nat_collisions.add(collisions);
-        self.env
-            .counters
+        let moves_in = self.state.table.transfers_in() - moves_in;
+        let counters = &self.env.counters;
+        counters.nat_collisions.add(collisions);
+        counters
             .session_stats
             .count_ended(Ending::Failover, collisions);
-        self.env
-            .counters
-            .moved_in
-            .add(self.state.table.transfers_in() - moves_in);
-        self.env.counters.installed.add(changes.len() as u64);
+        counters.moved_in.add(moves_in);
+        counters.installed.add(changes.len() as u64);
         self.update_session_gauges();
     }
 

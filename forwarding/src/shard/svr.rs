@@ -57,12 +57,8 @@ impl Shard {
                 [now, before].map(|it| it.quality.is_none_or(|it| sla.is_met_by(it)))
             };
             let selection_inputs = |it: &svr::PathState| {
-                (
-                    it.status,
-                    it.remote.ip,
-                    it.observed.map(|it| it.ip),
-                    it.capabilities,
-                )
+                let observed = it.observed.map(|it| it.ip);
+                (it.status, it.remote.ip, observed, it.capabilities)
             };
             selection_inputs(now) != selection_inputs(before)
                 || policy.slas().map(is_met).any(|[now, before]| now != before)
@@ -74,9 +70,7 @@ impl Shard {
         let now = self.env.now;
         self.pipeline(out).tick_paths();
         while let Some(input) = self.state.svr.reorder_queue.pop_expired(now) {
-            self.env.counters.drops.count(DropReason::UnknownWaypoint);
-            self.env
-                .capture_drop(input.ingress, &input.frame, DropReason::UnknownWaypoint);
+            self.env.drop_queued(&input, DropReason::UnknownWaypoint);
             self.env.shared.pool.recycle(input.frame);
         }
         let Some((next, _)) = self.state.svr.monitor_cursor.filter(|(_, due)| *due <= now) else {

@@ -3,16 +3,20 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use types::{DropReason, FlowKey, ForwardingState, Giid, Hop, Instant, MacAddr, PerGroup};
+use types::{
+    DropReason, FlowKey, ForwardingState, Giid, Hop, Instant, MacAddr, PerGroup, SessionRecord,
+};
 
 use crate::model::plan::{Interface, PortIndex, Topology};
 use crate::model::routing::Routing;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::Peers;
+use crate::state::outbox::QueuedFrame;
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
 use crate::stats::flow_records::RecordSelection;
+use crate::stats::sessions::Ending;
 
 /// The time and the redundancy roles for one batch.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +60,22 @@ impl BatchEnv {
     ) -> Option<Hop> {
         self.routing
             .hop(&self.topology.plan.fib, destination, key, is_allowed)
+    }
+
+    pub(crate) fn egress_of(&self, hop: Hop) -> Result<&Interface, DropReason> {
+        let egress = self.topology.by_giid(hop.interface);
+        egress.ok_or(DropReason::NoRoute)
+    }
+
+    pub(crate) fn count_end(&self, record: &SessionRecord, why: Ending) {
+        let stats = &self.counters.session_stats;
+        stats.record_end(record, why, self.unix_ms);
+    }
+
+    /// Counts and captures the drop of a frame that has waited too long.
+    pub(crate) fn drop_queued(&self, input: &QueuedFrame, reason: DropReason) {
+        self.counters.drops.count(reason);
+        self.capture_drop(input.ingress, &input.frame, reason);
     }
 
     /// Passes a dropped frame to the running capture, if any.

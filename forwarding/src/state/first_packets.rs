@@ -46,7 +46,6 @@ impl FirstPacketQueue {
         of_tenant.map_or(0, VecDeque::len) < SOFT_CAPACITY / tenants
     }
 
-    /// Appends a frame to its tenant's queue.
     pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, input: QueuedFrame) {
         let tenant = (tenant.cloned(), is_heavy);
         let queue = self.tenants.entry(tenant.clone()).or_default();
@@ -71,7 +70,6 @@ impl FirstPacketQueue {
         input
     }
 
-    /// The total number of queued frames.
     pub(crate) const fn len(&self) -> usize {
         self.waiting
     }
@@ -80,7 +78,6 @@ impl FirstPacketQueue {
         self.waiting == 0
     }
 
-    /// Iterates mutably over all queued frames.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedFrame> {
         self.tenants.values_mut().flatten()
     }

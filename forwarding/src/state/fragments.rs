@@ -13,13 +13,10 @@ const MAX_TOTAL: usize = 1024;
 /// An unmodified fragment that waits for its datagram's first fragment.
 #[derive(Debug)]
 pub(crate) struct HeldFragment {
-    /// The ingress interface.
     pub ingress: PortIndex,
-    /// The frame as received.
     pub frame: Vec<u8>,
 }
 
-/// The held fragments, by datagram.
 #[derive(Debug, Default)]
 pub(crate) struct HeldFragments {
     datagrams: HashMap<FragmentKey, Vec<HeldFragment>>,
@@ -41,7 +38,6 @@ impl HeldFragments {
         true
     }
 
-    /// Iterates mutably over all held fragments.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut HeldFragment> {
         self.datagrams.values_mut().flatten()
     }

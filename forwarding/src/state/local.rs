@@ -9,19 +9,18 @@ use session::table::{MigratingSession, SessionTable};
 use session::{FragmentLimits, FragmentTracker, SessionIdGenerator};
 use types::{Epoch, Instant, PerGroup, Rate, SessionRecord, TokenBucket};
 
-use crate::io::port::Offload;
-use crate::model::plan::{Plan, PortIndex};
+use crate::model::plan::Plan;
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::FirstPacketQueue;
 use crate::state::fragments::HeldFragments;
 use crate::state::migration::Migration;
-use crate::state::outbox::{Outbox, QueuedFrame, Stage};
+use crate::state::outbox::{Outbox, QueuedFrame};
 use crate::state::replication::Replication;
 use crate::state::revalidation::Revalidation;
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::state::svr::SvrState;
-use crate::state::unresolved::ResolutionQueue;
+use crate::state::unresolved::{ResolutionQueue, UnresolvedFrame};
 use crate::stats::orphans::RecentConnections;
 use crate::stats::sessions::Setup;
 
@@ -90,7 +89,6 @@ impl ShardState {
         self.icmp_limiter.take(ICMP_RATE, now)
     }
 
-    /// The state of an empty shard.
     pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
         let shards = shared.steering.shards();
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
@@ -139,7 +137,6 @@ impl ShardState {
         out.hand_sessions(owner, sessions)
     }
 
-    /// Inserts migrated sessions into the table.
     pub(crate) fn accept_migrated(
         &mut self,
         sessions: Vec<MigratingSession>,
@@ -155,19 +152,12 @@ impl ShardState {
     }
 
     /// Queues a frame to be run through the pipeline after the current one.
-    pub(crate) fn queue_follow_up(
-        &mut self,
-        ingress: PortIndex,
-        frame: Vec<u8>,
-        offload: Offload,
-        stage: Stage,
-        now: Instant,
-    ) {
+    pub(crate) fn queue_follow_up(&mut self, held: UnresolvedFrame, now: Instant) {
         self.follow_ups.push_back(QueuedFrame {
-            ingress,
-            frame,
-            offload,
-            stage,
+            ingress: held.ingress,
+            frame: held.frame,
+            offload: held.offload,
+            stage: held.stage,
             queued_at: now,
         });
     }

@@ -23,7 +23,6 @@ pub(crate) struct Migration {
 }
 
 impl Migration {
-    /// Starts to drain `table`.
     pub(crate) fn start(&mut self, table: SessionTable) {
         self.former = Some(OldTable { table, next: 0 });
     }
@@ -48,10 +47,8 @@ impl Migration {
         let Some(former) = &mut self.former else {
             return Vec::new();
         };
-        let until = former
-            .table
-            .slot_count()
-            .min(former.next + SLOTS_PER_ITERATION);
+        let slot_count = former.table.slot_count();
+        let until = slot_count.min(former.next + SLOTS_PER_ITERATION);
         let mut by_owner: Vec<Vec<MigratingSession>> = Vec::new();
         by_owner.resize_with(shards, Vec::new);
         for index in former.next..until {

@@ -31,12 +31,9 @@ impl Default for Multicast {
 impl Multicast {
     /// Whether this is the stream's first packet in the current interval. A hash collision only adds samples.
     pub(crate) fn is_sample(&self, interface: Giid, packet: &IpPacket, now: Instant) -> bool {
-        let tag = self.hasher.hash_one((
-            interface,
-            packet.src,
-            packet.dst,
-            now.as_nanos() / SAMPLE_INTERVAL_NS,
-        ));
+        let period = now.as_nanos() / SAMPLE_INTERVAL_NS;
+        let stream = (interface, packet.src, packet.dst, period);
+        let tag = self.hasher.hash_one(stream);
         let slot = usize::try_from(tag % SAMPLE_SLOTS)
             .ok()
             .and_then(|it| self.sampled.get(it));

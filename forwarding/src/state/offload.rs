@@ -3,12 +3,11 @@
 
 use std::net::IpAddr;
 
-use session::table::{Session, Slot};
+use session::table::{OffloadUsage, Session, Slot};
 use types::{Direction, Giid, GroupId};
 use xdp::Groups;
 
 use crate::fast_path::FlowEntry;
-use crate::neighbors::table::NeighborKey;
 use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
 use crate::state::outbox::Outbox;
@@ -26,15 +25,13 @@ impl ShardState {
             let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
             let (ingress_key, egress_key) =
                 (session.key(direction), session.outgoing_key(direction));
-            let (groups, waypoint) = (
-                groups(env, session, direction),
-                waypoint(session, direction),
-            );
+            let groups = groups(env, session, direction);
+            let waypoint = waypoint(session, direction);
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
             // A router address as the destination means hairpinning, which only a session processor can do.
-            let is_hairpin = env.topology.own_address(egress_key.dst.ip).is_some();
+            let is_hairpin = env.topology.is_own(egress_key.dst.ip);
             if is_hairpin || hop.is_closed() {
                 continue;
             }
@@ -47,10 +44,7 @@ impl ShardState {
                     egress_key,
                     waypoint,
                     groups,
-                    neighbor: NeighborKey {
-                        interface: hop.interface,
-                        ip: hop.neighbor,
-                    },
+                    neighbor: hop.into(),
                 });
             }
         }
@@ -75,6 +69,12 @@ impl ShardState {
             }
         });
     }
+}
+
+/// What the fast path has forwarded in one direction of a session.
+pub(crate) fn usage_of(out: &impl Outbox, session: &Session, direction: Direction) -> OffloadUsage {
+    let ingress = session.ingress_interface(direction);
+    out.offload_usage(ingress, &session.key(direction))
 }
 
 pub(crate) fn waypoint(session: &Session, direction: Direction) -> Option<IpAddr> {

@@ -91,7 +91,7 @@ impl Revalidation {
         self.pass.is_some_and(|pass| slot.index() >= pass.next)
     }
 
-    /// The number of unchecked slots in a table of `places` slots.
+    /// The number of unchecked slots in the table.
     pub(crate) fn remaining(&self, slot_count: u32) -> u32 {
         self.pass
             .map_or(0, |pass| slot_count.saturating_sub(pass.next))

@@ -19,8 +19,7 @@ use crate::diagnostics::tap::Tap;
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, FastPathState};
 use crate::io::pool::BufferPool;
-use crate::io::port::Offload;
-use crate::io::port::Port;
+use crate::io::port::{Offload, Port};
 use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
@@ -74,7 +73,7 @@ pub struct Shared {
     pub(crate) address_conflicts: Mutex<AddressConflicts>,
     /// The highest epoch whose first packet has been reported.
     first_packet: PerGroup<AtomicU64>,
-    /// Each group's [`SessionSyncState`], encoded by [`encode_coverage`].
+    /// Each group's [`SessionSyncState`], encoded by [`encode_sync_state`].
     sync_state: PerGroup<AtomicU8>,
     /// Set once at the start: the fast path, or why there is none.
     fast_path: OnceLock<Result<FastPath, String>>,
@@ -119,7 +118,7 @@ impl Shared {
             tap: ArcSwapOption::empty(),
             first_packet: PerGroup::default(),
             sync_state: PerGroup::from_fn(|_| {
-                AtomicU8::new(encode_coverage(SessionSyncState::default()))
+                AtomicU8::new(encode_sync_state(SessionSyncState::default()))
             }),
             fast_path: OnceLock::new(),
             fabric: Arc::default(),
@@ -141,7 +140,6 @@ impl Shared {
         let _once = self.fast_path.set(fast_path);
     }
 
-    /// The fast path, if there is one.
     pub(crate) fn fast_path(&self) -> Option<&FastPath> {
         self.fast_path.get()?.as_ref().ok()
     }
@@ -172,15 +170,13 @@ impl Shared {
 
     /// Sets how completely the session tables hold the replicated sessions of `group`.
     pub fn set_coverage(&self, group: GroupId, sync_state: SessionSyncState) {
-        self.sync_state[group].store(encode_coverage(sync_state), Ordering::Relaxed);
+        self.sync_state[group].store(encode_sync_state(sync_state), Ordering::Relaxed);
     }
 
-    /// Whether the shard count is changing.
     pub(crate) fn is_resharding(&self) -> bool {
         self.is_resharding.load(Ordering::Relaxed)
     }
 
-    /// Marks a change of the shard count, during which replicated sessions are not installed.
     pub(crate) fn set_resharding(&self, is_resharding: bool) {
         self.is_resharding.store(is_resharding, Ordering::Relaxed);
     }
@@ -201,7 +197,7 @@ impl Shared {
     }
 }
 
-const fn encode_coverage(sync_state: SessionSyncState) -> u8 {
+const fn encode_sync_state(sync_state: SessionSyncState) -> u8 {
     match sync_state {
         SessionSyncState::Complete => 0,
         SessionSyncState::CatchingUp => 1,

@@ -110,14 +110,14 @@ impl Steering {
         if shards == 1 {
             return ShardIndex(0);
         }
-        let lane = match arrival {
+        let bucket = match arrival {
             Arrival::Inside => HashBucket::of(key),
             Arrival::Outside => {
                 HashBucket::between(key.src, self.inside_of(key).unwrap_or(key.dst))
             }
-            Arrival::Waypoint(lane) | Arrival::Aliased(lane) => lane,
+            Arrival::Waypoint(bucket) | Arrival::Aliased(bucket) => bucket,
         };
-        ShardIndex(lane.shard_index(usize::try_from(shards).unwrap_or(1), self.secret))
+        ShardIndex(bucket.shard_index(usize::try_from(shards).unwrap_or(1), self.secret))
     }
 
     /// The bucket of the session that has `key` as an alias. A single shard skips the lookup.

@@ -31,11 +31,8 @@ impl ReorderQueue {
 
     /// Moves the frames of the flow `key` to `next`.
     pub(crate) fn release(&mut self, key: &FlowKey, next: &mut VecDeque<QueuedFrame>) {
-        while let Some(index) = self
-            .0
-            .iter()
-            .position(|it| it.stage == Stage::AtOwner(*key))
-        {
+        let stage = Stage::AtOwner(*key);
+        while let Some(index) = self.0.iter().position(|it| it.stage == stage) {
             next.extend(self.0.remove(index));
         }
     }

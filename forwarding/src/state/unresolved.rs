@@ -23,14 +23,11 @@ const MAX_TOTAL: usize = 2048;
 /// Resolution takes three solicitations, one second apart (RFC 4861 §7.2.2).
 const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// An unmodified frame that waits for neighbour resolution.
+/// A frame that passes the pipeline again later, such as after neighbour resolution.
 #[derive(Debug)]
 pub(crate) struct UnresolvedFrame {
-    /// The ingress interface.
     pub ingress: PortIndex,
-    /// The frame as received.
     pub frame: Vec<u8>,
-    /// The pending checksum or segmentation work.
     pub offload: Offload,
     /// Where the frame resumes the pipeline.
     pub stage: Stage,
@@ -83,18 +80,13 @@ impl ResolutionQueue {
         &mut self,
         is_known: impl Fn(&NeighborKey) -> bool,
     ) -> Vec<UnresolvedFrame> {
-        self.take(|neighbor, _| is_known(neighbor))
-            .into_iter()
-            .map(|(_, held)| held)
-            .collect()
+        let taken = self.take(|neighbor, _| is_known(neighbor));
+        taken.into_iter().map(|(_, held)| held).collect()
     }
 
     /// Removes and returns the frames of `neighbor`, whose resolution has failed.
     pub(crate) fn take_failed(&mut self, neighbor: NeighborKey) -> Vec<UnresolvedFrame> {
-        self.take(|waiting, _| *waiting == neighbor)
-            .into_iter()
-            .map(|(_, held)| held)
-            .collect()
+        self.take_resolved(|waiting| *waiting == neighbor)
     }
 
     /// Removes and returns the frames that have timed out, with their neighbours.
@@ -113,14 +105,12 @@ impl ResolutionQueue {
         deadlines.min()
     }
 
-    /// Iterates mutably over all queued frames.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
         self.neighbors
             .values_mut()
             .flat_map(|queue| &mut queue.held)
     }
 
-    /// The total number of queued frames.
     pub(crate) const fn len(&self) -> usize {
         self.frames
     }

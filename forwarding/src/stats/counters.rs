@@ -164,31 +164,32 @@ pub struct WorkerCounters {
     pub plans_applied: Counter,
 }
 
+/// Saturates at `u64::MAX`.
+pub(crate) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
 impl WorkerCounters {
     /// Records that `frames` frames were each queued for the duration `each`.
     pub(crate) fn record_wait(&self, frames: usize, each: Duration) {
-        let nanos = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
-        self.total_wait_ns.add(nanos.saturating_mul(frames as u64));
+        self.total_wait_ns
+            .add(nanos(each).saturating_mul(frames as u64));
         self.wait_samples.add(frames as u64);
         self.queue_times.add(frames, each);
     }
 
     /// Records a loop iteration that processed `frames` frames in the time `spent`.
     pub(crate) fn record_iteration(&self, frames: usize, spent: Duration) {
-        self.busy_ns
-            .add(u64::try_from(spent.as_nanos()).unwrap_or(u64::MAX));
-        if let Some(each) = u32::try_from(frames)
-            .ok()
-            .and_then(|it| spent.checked_div(it))
-        {
+        self.busy_ns.add(nanos(spent));
+        let count = u32::try_from(frames).ok();
+        if let Some(each) = count.and_then(|it| spent.checked_div(it)) {
             self.processing_times.add(frames, each);
         }
     }
 
     /// Adds further queueing time for a frame that was already sampled.
     pub(crate) fn add_wait(&self, time: Duration) {
-        self.total_wait_ns
-            .add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
+        self.total_wait_ns.add(nanos(time));
     }
 }
 

@@ -67,13 +67,8 @@ pub fn templates(header: Header) -> Vec<u8> {
                 template_id(is_ipv6, is_end),
                 u16::try_from(fields.len()).unwrap_or_default(),
             ];
-            out.extend(
-                [head]
-                    .into_iter()
-                    .chain(fields)
-                    .flatten()
-                    .flat_map(u16::to_be_bytes),
-            );
+            let pairs = [head].into_iter().chain(fields);
+            out.extend(pairs.flatten().flat_map(u16::to_be_bytes));
         }
     }
     set_length(&mut out, set);
@@ -86,10 +81,8 @@ pub fn data(header: Header, records: &[FlowRecord], limit: usize) -> (Vec<u8>, u
     let mut out = begin_message(header, limit.min((records.len() + 1) * MAX_RECORD));
     let (mut template, mut set, mut count) = (0, 0, 0);
     for record in records {
-        let wanted = template_id(
-            record.key.src.ip.is_ipv6(),
-            matches!(record.event, FlowEvent::End(..)),
-        );
+        let is_end = matches!(record.event, FlowEvent::End(..));
+        let wanted = template_id(record.key.src.ip.is_ipv6(), is_end);
         if wanted != template {
             set_length(&mut out, set);
             (template, set) = (wanted, begin(&mut out, wanted));

@@ -36,9 +36,7 @@ impl RecentConnections {
 
     fn locate(&self, key: &FlowKey) -> (usize, u64) {
         let fingerprint = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
-        (
-            usize::try_from(fingerprint % TABLE_SIZE as u64).unwrap_or_default(),
-            fingerprint,
-        )
+        let index = usize::try_from(fingerprint % TABLE_SIZE as u64).unwrap_or_default();
+        (index, fingerprint)
     }
 }

@@ -55,12 +55,8 @@ impl RecentDrops {
     }
 
     pub(crate) fn list(&self) -> Vec<RecentDrop> {
-        self.0
-            .values()
-            .flatten()
-            .flat_map(HashMap::values)
-            .cloned()
-            .collect()
+        let generations = self.0.values().flatten();
+        generations.flat_map(HashMap::values).cloned().collect()
     }
 }
 

@@ -12,7 +12,7 @@ use types::{DurationHistogram, Instant, Protocol, SessionRecord, TcpState};
 use crate::stats::counters::{Counter, Histogram, WorkerCounters};
 
 /// Declares an enum of metric label values, with `ALL` and `as_str`.
-macro_rules! words {
+macro_rules! labels {
     ($(#[$about:meta])* $name:ident { $($variant:ident $word:literal $help:literal,)* }) => {
         $(#[$about])*
         #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -30,7 +30,7 @@ macro_rules! words {
     };
 }
 
-words! {
+labels! {
     /// The transport protocol class by which session statistics are grouped.
     Transport {
         Tcp "tcp" "TCP.",
@@ -40,7 +40,7 @@ words! {
     }
 }
 
-words! {
+labels! {
     /// Why a session ended.
     Ending {
         Finished "finished" "Both ends have closed their connection.",
@@ -54,7 +54,7 @@ words! {
     }
 }
 
-words! {
+labels! {
     /// How revalidation changed a session.
     Modification {
         Route "route" "The session has another next hop, or waits for a route.",
@@ -158,15 +158,8 @@ impl SessionStats {
             .collect()
     }
 
-    pub(crate) fn record_setup(
-        &self,
-        Setup {
-            transport,
-            is_opened,
-            since,
-        }: Setup,
-        now: Instant,
-    ) {
+    pub(crate) fn record_setup(&self, setup: Setup, now: Instant) {
+        let (transport, is_opened, since) = (setup.transport, setup.is_opened, setup.since);
         if let Some(histogram) = self.setup_histogram(transport, is_opened) {
             histogram.add(1, now.saturating_since(since));
         }

@@ -29,9 +29,7 @@ pub(crate) enum Command {
     },
     /// Applies a new plan and its ports.
     Reconfigure {
-        /// The new plan.
         topology: Arc<Topology>,
-        /// The port of each interface.
         ports: PortLayout,
     },
     /// Reports that the resolution of a neighbour has failed.
@@ -47,22 +45,16 @@ pub(crate) enum Command {
     Volumes {
         /// The sessions. Those of other workers are ignored.
         sessions: Vec<SessionId>,
-        /// Receives the counters.
         reply: oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
     },
     /// Requests the breakdown of the worker's sessions.
     Breakdown {
-        /// Receives the breakdown.
         reply: oneshot::Sender<Vec<SessionBreakdown>>,
     },
     /// Requests the table's digest and replication counters.
-    Digest {
-        /// Receives the report.
-        reply: oneshot::Sender<TableReport>,
-    },
+    Digest { reply: oneshot::Sender<TableReport> },
     /// Requests one chunk of the audit listing for some digest shards.
     AuditList {
-        /// The digest shards to list.
         shards: ShardSet,
         /// The first table slot to scan.
         from: u32,
@@ -75,9 +67,7 @@ pub(crate) enum Command {
     Delete(Vec<SessionId>, oneshot::Sender<Deletion>),
     /// Repairs differences between the table and the committed sessions.
     Repair {
-        /// The repairs to apply.
         repairs: Vec<Repair>,
-        /// Receives the outcomes.
         reply: oneshot::Sender<RepairCounts>,
     },
     /// One step of changing the number of workers.

@@ -4,6 +4,7 @@ use types::{Epoch, GroupGates, GroupId, Instant, PerGroup};
 
 use crate::model::event::Event;
 use crate::state::shared::Shared;
+use crate::stats::counters::nanos;
 
 /// One worker's record of the first packet forwarded in each epoch.
 #[derive(Debug, Default)]
@@ -32,8 +33,7 @@ impl FirstForwarded {
             {
                 self.seen_in_fast_path[group] = Some(epoch);
                 if shared.claim_first_packet(group, epoch) {
-                    let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
-                    let at = Instant::from_nanos(now.as_nanos().saturating_sub(ago));
+                    let at = Instant::from_nanos(now.as_nanos().saturating_sub(nanos(ago)));
                     self.unreported[group] = Some((epoch, Some(at)));
                 }
             }

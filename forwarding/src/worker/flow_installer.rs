@@ -1,15 +1,15 @@
 //! Collects a shard's flow entries and writes them to the BPF maps once per loop iteration.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use session::table::{EvictedFlow, OffloadUsage};
 use types::{FlowKey, Giid, Instant, Volume};
 use xdp::{DevicePlace, Flows, Usage};
 
-use crate::fast_path::{FastPath, FlowEntry};
+use crate::fast_path::FlowEntry;
 use crate::model::error::error_chain;
 use crate::state::shared::Shared;
+use crate::stats::counters::nanos;
 
 /// Writes one worker's flows to the BPF maps.
 pub(crate) struct FlowInstaller {
@@ -91,24 +91,15 @@ impl FlowInstaller {
     }
 
     fn device_slot(&self, ingress: Giid) -> Option<DevicePlace> {
-        self.shared
-            .fast_path()
-            .and_then(|it: &FastPath| it.device_slot(ingress))
+        self.shared.fast_path()?.device_slot(ingress)
     }
 }
 
 fn to_offload_usage(usage: Usage, now: Instant) -> OffloadUsage {
-    let Usage {
-        packets,
-        bytes,
-        idle,
-    } = usage;
-    let before = |idle: Duration| {
-        let idle = u64::try_from(idle.as_nanos()).unwrap_or(u64::MAX);
-        Instant::from_nanos(now.as_nanos().saturating_sub(idle))
-    };
+    let (packets, bytes) = (usage.packets, usage.bytes);
+    let before = |idle| Instant::from_nanos(now.as_nanos().saturating_sub(nanos(idle)));
     OffloadUsage {
         volume: Volume { packets, bytes },
-        last_packet_at: idle.map(before),
+        last_packet_at: usage.idle.map(before),
     }
 }

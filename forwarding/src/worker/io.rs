@@ -83,7 +83,6 @@ impl WorkerIo {
         }
     }
 
-    /// Replaces the list of all workers' inboxes.
     pub(crate) fn set_inboxes(&mut self, peers: Vec<WorkerInbox>) {
         self.to_wake.resize(peers.len(), false);
         self.peers = peers;
@@ -95,12 +94,10 @@ impl WorkerIo {
         }
     }
 
-    /// Returns a frame's buffer to the pool.
     pub(crate) fn recycle(&self, buffer: Vec<u8>) {
         self.shared.pool.recycle(buffer);
     }
 
-    /// Adds received packets and bytes to an interface's counters.
     pub(crate) fn count_received(&self, port: PortIndex, packets: u64, bytes: u64) {
         if let Some(entry) = self.ports.interface(port)
             && packets > 0
@@ -110,7 +107,6 @@ impl WorkerIo {
         }
     }
 
-    /// Counts a received frame that was dropped.
     pub(crate) fn count_rx_drop(&self, port: PortIndex) {
         if let Some(entry) = self.ports.interface(port) {
             entry.counters.rx_drops.add(1);
@@ -180,18 +176,15 @@ impl Outbox for WorkerIo {
         let Some(peer) = self.peers.get(to.0) else {
             return Err(sessions);
         };
-        self.shared
-            .migrations_in_flight
-            .fetch_add(1, Ordering::SeqCst);
+        let in_flight = &self.shared.migrations_in_flight;
+        in_flight.fetch_add(1, Ordering::SeqCst);
         match peer.queue.push(HandOver::Sessions(sessions)) {
             Ok(()) => {
                 self.wake(to);
                 Ok(())
             }
             Err(refused) => {
-                self.shared
-                    .migrations_in_flight
-                    .fetch_sub(1, Ordering::SeqCst);
+                in_flight.fetch_sub(1, Ordering::SeqCst);
                 match refused {
                     HandOver::Sessions(sessions) => Err(sessions),
                     HandOver::Frame(..) | HandOver::Injected(..) => Ok(()),
@@ -206,9 +199,8 @@ impl Outbox for WorkerIo {
     }
 
     fn membership_queried(&mut self, interface: Giid) {
-        let _reported_periodically = self
-            .neighbors
-            .offer(NeighborMessage::MembershipQuery(interface));
+        let message = NeighborMessage::MembershipQuery(interface);
+        let _reported_periodically = self.neighbors.offer(message);
     }
 
     fn wake_all(&mut self) {

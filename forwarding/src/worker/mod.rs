@@ -242,10 +242,8 @@ impl Worker {
                 HandOver::Injected(interface, input) => self.process_injected(interface, input),
                 HandOver::Sessions(sessions) => {
                     self.shard.accept_migrated(sessions, &mut self.io);
-                    self.io
-                        .shared
-                        .migrations_in_flight
-                        .fetch_sub(1, Ordering::SeqCst);
+                    let in_flight = &self.io.shared.migrations_in_flight;
+                    in_flight.fetch_sub(1, Ordering::SeqCst);
                 }
             }
             taken += 1;
@@ -358,17 +356,12 @@ impl Worker {
             }
         }
         if self.shard.is_dirty() && now >= self.timers.replicate {
-            let events = &self.events;
-            self.shard.replicate(|changes| {
-                events
-                    .offer(Event::Sessions(changes))
-                    .map_err(|refused| match refused {
-                        Event::Sessions(changes) => changes,
-                        Event::Neighbors(_)
-                        | Event::NatBlocksLow { .. }
-                        | Event::FirstPacket { .. } => Vec::new(),
-                    })
-            });
+            let offer = |changes| match self.events.offer(Event::Sessions(changes)) {
+                Ok(()) => Ok(()),
+                Err(Event::Sessions(refused)) => Err(refused),
+                Err(_) => Err(Vec::new()),
+            };
+            self.shard.replicate(offer);
             self.timers.replicate = now + REPLICATION_INTERVAL;
         }
         if now >= self.timers.sample_traffic {

@@ -1,7 +1,7 @@
 //! The task that resolves neighbours and publishes the neighbour table.
 //!
 //! ```text
-//!  workers ── Needed, Heard ──►┌───────────────┐── Solicit ──► its own sockets
+//!  workers ── events ─────────►┌───────────────┐── Solicit ──► its own sockets
 //!  handle ─── Learn ──────────►│ Neighbors     │── map ──────► ArcSwap, workers woken
 //!  map's marks ── Used ───────►│ (the machine) │── Neighbors ► events, while active
 //!  clock ──── Tick ───────────►└───────────────┘── failed ───► workers
@@ -58,7 +58,6 @@ pub(crate) enum NeighborMessage {
     },
     /// Applies a new plan.
     Reconfigure {
-        /// The new plan.
         topology: Arc<Topology>,
         /// The new transmit ports, in the plan's order; `None` if they are unchanged.
         senders: Option<Ports>,
@@ -143,14 +142,12 @@ impl NeighborActor {
     fn deadline(&self) -> Instant {
         let retry = self.clock.now() + Duration::from_millis(10);
         let retry = (!self.state.unsent.is_empty()).then_some(retry);
-        self.machine
-            .next_deadline()
+        let reports = self.state.reports.next_deadline();
+        let others = [self.machine.next_deadline(), retry, reports];
+        others
             .into_iter()
-            .chain(retry)
-            .chain(self.state.reports.next_deadline())
-            .chain([self.state.scan_at])
-            .min()
-            .unwrap_or(self.state.scan_at)
+            .flatten()
+            .fold(self.state.scan_at, Ord::min)
     }
 
     fn handle_message(&mut self, message: NeighborMessage, now: Instant) {
@@ -163,21 +160,18 @@ impl NeighborActor {
                     ..
                 } = event
                 {
-                    self.state.probes.answered(
-                        Hop {
-                            interface,
-                            neighbor: ip,
-                        },
-                        now,
-                    );
+                    let gateway = Hop {
+                        interface,
+                        neighbor: ip,
+                    };
+                    self.state.probes.answered(gateway, now);
                 }
                 self.feed(event, EventOrigin::Local, now);
             }
             NeighborMessage::MembershipQuery(interface) => self.state.reports.queried(interface),
             NeighborMessage::Learn(records) => {
                 // The other node may have this node as a neighbour; skip those records.
-                let is_other =
-                    |record: &NeighborRecord| self.topology.own_address(record.ip).is_none();
+                let is_other = |record: &NeighborRecord| !self.topology.is_own(record.ip);
                 let records: Vec<_> = records.into_iter().filter(is_other).collect();
                 for record in records {
                     let event = neighbor::Event::Installed(record);
@@ -261,30 +255,20 @@ impl NeighborActor {
         let can_probe = |hop: &Hop| {
             let interface = self.topology.by_giid(hop.interface);
             let identity = interface.and_then(|it| self.solicitation_source(it, hop.neighbor));
-            identity.is_some_and(|(ip, _)| self.topology.own_address(ip).is_some())
+            identity.is_some_and(|(ip, _)| self.topology.is_own(ip))
         };
-        let probed: Vec<_> = routing
-            .next_hops
-            .probed
-            .iter()
-            .copied()
-            .filter(can_probe)
-            .collect();
+        let gateways = routing.next_hops.probed.iter().copied();
+        let probed: Vec<_> = gateways.filter(can_probe).collect();
         for &hop in &probed {
             let (interface, ip) = (hop.interface, hop.neighbor);
             let known = self.machine.lookup(interface, ip);
             if known.is_none() {
                 // Creates the entry that stores the reply.
-                self.feed(
-                    neighbor::Event::Needed { interface, ip },
-                    EventOrigin::Local,
-                    now,
-                );
+                let event = neighbor::Event::Needed { interface, ip };
+                self.feed(event, EventOrigin::Local, now);
             }
-            self.solicit(
-                NeighborKey { interface, ip },
-                known.filter(|_| self.state.probes.is_answering(hop)),
-            );
+            let unicast = known.filter(|_| self.state.probes.is_answering(hop));
+            self.solicit(hop.into(), unicast);
         }
         *self.shared.responsive_gateways.lock() = self.state.probes.answering();
         *self.shared.unresponsive_gateways.lock() = self.state.probes.sent(&probed, now);

@@ -104,20 +104,18 @@ impl Ports {
     /// Applies a layout after a flush. Returns the ports that it no longer uses.
     pub(crate) fn change(&mut self, layout: PortLayout) -> Vec<Box<dyn Port>> {
         let mut old: Vec<_> = self.devices.drain(..).map(Some).collect();
-        let devices = layout
-            .devices
-            .into_iter()
-            .filter_map(|change| match change {
-                PortChange::Open(device) => Some(device),
-                PortChange::Keep(position, filter) => {
-                    let mut device = old.get_mut(position)?.take()?;
-                    device.interfaces.clear();
-                    if let Err(error) = device.accept(&filter) {
-                        tracing::warn!(%error, "cannot change the receive filter of a device");
-                    }
-                    Some(device)
+        let changes = layout.devices.into_iter();
+        let devices = changes.filter_map(|change| match change {
+            PortChange::Open(device) => Some(device),
+            PortChange::Keep(position, filter) => {
+                let mut device = old.get_mut(position)?.take()?;
+                device.interfaces.clear();
+                if let Err(error) = device.accept(&filter) {
+                    tracing::warn!(%error, "cannot change the receive filter of a device");
                 }
-            });
+                Some(device)
+            }
+        });
         self.devices = devices.collect();
         self.interfaces = layout.interfaces;
         for (index, interface) in self.interfaces.iter().enumerate() {
@@ -162,10 +160,8 @@ impl Ports {
 
     /// Queues an untagged frame for the next flush.
     pub(crate) fn queue(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
-        let found = self
-            .interfaces
-            .get_mut(egress.0)
-            .and_then(|it| Some((self.devices.get_mut(it.device)?, it)));
+        let interface = self.interfaces.get_mut(egress.0);
+        let found = interface.and_then(|it| Some((self.devices.get_mut(it.device)?, it)));
         let Some((device, interface)) = found else {
             self.lost.down += 1;
             return;
@@ -219,11 +215,8 @@ impl Ports {
         let mut total = 0;
         for device in &mut self.devices {
             let missed = device.port.take_kernel_drops();
-            if let Some(first) = device
-                .interfaces
-                .first()
-                .and_then(|(_, it)| self.interfaces.get(it.0))
-            {
+            let first = device.interfaces.first();
+            if let Some(first) = first.and_then(|(_, it)| self.interfaces.get(it.0)) {
                 first.counters.rx_drops.add(missed);
             }
             total += missed;

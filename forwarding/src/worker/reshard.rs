@@ -19,14 +19,12 @@ pub(crate) enum ReshardStep {
     JoinFanout {
         /// The fanout group of each port.
         groups: Vec<Fanout>,
-        /// Receives the result.
         reply: oneshot::Sender<io::Result<()>>,
     },
     /// Replaces the list of workers. The reply also confirms that all earlier commands are done.
     SetWorkers {
         /// The inboxes of all workers.
         peers: Vec<WorkerInbox>,
-        /// Receives the acknowledgement.
         reply: oneshot::Sender<()>,
     },
     /// Migrates the old table's sessions, and replies with that table once it is empty.
@@ -40,7 +38,6 @@ pub(crate) enum ReshardStep {
 }
 
 impl Worker {
-    /// Executes one resharding step.
     pub(crate) fn run_reshard_step(&mut self, step: ReshardStep) {
         match step {
             ReshardStep::JoinFanout { groups, reply } => {

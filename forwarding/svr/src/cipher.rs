@@ -100,11 +100,8 @@ impl Cipher {
         };
         let is_recent = stamp >= horizon && Some(stamp) > self.floor;
         let check_age = is_recent.then_some(()).ok_or(DropReason::PayloadReplayed);
-        if let Some(known) = self
-            .receiving
-            .iter_mut()
-            .find(|it| it.key.salt() == header.salt)
-        {
+        let mut receiving = self.receiving.iter_mut();
+        if let Some(known) = receiving.find(|it| it.key.salt() == header.salt) {
             if !secrets.iter().any(|it| known.key.is_from(it)) {
                 return Err(FORGED);
             }

@@ -14,10 +14,8 @@ const HELLO_DELAY_TOLERANCE: Duration = Duration::from_millis(10);
 /// megabyte has been sent on a possibly metered link.
 const MAX_DURATION: Duration = Duration::from_mins(1);
 
-/// The hole-punching state of one path.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HolePunch {
-    /// The last hello sent.
     last_sent: Option<Control>,
     /// When the next extra hello is due, and when hole punching ends.
     due: Option<(Instant, Instant)>,
@@ -43,10 +41,10 @@ impl HolePunch {
     pub(crate) fn tick(&mut self, now: Instant) -> Option<Control> {
         let (_, last) = self.due.filter(|(next, _)| *next <= now)?;
         self.due = (now < last).then_some((now + PUNCH_INTERVAL, last));
-        self.last_sent.map(|text| Control {
+        self.last_sent.map(|control| Control {
             poll: true,
             answers_poll: false,
-            ..text
+            ..control
         })
     }
 }

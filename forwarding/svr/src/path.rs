@@ -247,13 +247,12 @@ impl PeerPath {
         if let Some(test) = &self.test {
             self.state.quality = test.quality().or(self.state.quality);
         }
+        let missed = self.bfd.take_missed();
         let others = [
             self.hole_punch.tick(now).map(Action::Hello),
             probe.map(Action::Probe),
             round_trip.map(|it| Action::LatencySample(it / 2)),
-            Some(self.bfd.take_missed())
-                .filter(|it| *it > 0)
-                .map(Action::HellosMissed),
+            (missed > 0).then_some(Action::HellosMissed(missed)),
         ];
         actions.extend(others.into_iter().flatten());
         actions
@@ -284,9 +283,8 @@ impl PeerPath {
         let is_unseen = |age: &Duration| {
             *age <= now.saturating_since(self.started_at) + startup_grace_period(&self.plan)
         };
-        if let Some(age) = hello
-            .fresh_start_age
-            .filter(|age| present.is_none() && is_unseen(age))
+        if present.is_none()
+            && let Some(age) = hello.fresh_start_age.filter(is_unseen)
         {
             self.state.lost_at = Some(Instant::START + now.saturating_since(Instant::START + age));
         }
@@ -305,15 +303,10 @@ impl PeerPath {
         self.state.remote = hello.from;
         self.state.observed = hello.observed.or(self.state.observed);
         self.state.capabilities = hello.capabilities;
-        let interval = self
-            .plan
-            .timers
-            .required_min_rx
-            .max(hello.control.desired_min_tx);
-        let is_behind_nat = self
-            .state
-            .observed
-            .is_some_and(|it| it != Endpoint::new(self.plan.local, PORT));
+        let required_min_rx = self.plan.timers.required_min_rx;
+        let interval = required_min_rx.max(hello.control.desired_min_tx);
+        let local = Endpoint::new(self.plan.local, PORT);
+        let is_behind_nat = self.state.observed.is_some_and(|it| it != local);
         self.hole_punch
             .on_hello_received(is_behind_nat.then_some(interval), now);
     }

@@ -71,8 +71,8 @@ impl PathPreference {
         let ranked = paths.filter_map(|(it, plan, state)| Some((it, self.rank(plan, state)?)));
         let best = ranked.clone().map(|(_, rank)| rank).min()?;
         let mut equals = ranked.filter(|(_, rank)| *rank == best);
-        let place = usize::from(spread) % equals.clone().count();
-        equals.nth(place).map(|(it, _)| it)
+        let position = usize::from(spread) % equals.clone().count();
+        equals.nth(position).map(|(it, _)| it)
     }
 
     /// Whether a session should move from its current path `from` to the best available path `to`.
@@ -98,7 +98,7 @@ impl PathPreference {
 
     /// The sort key of a path; `None` if the path must not be used.
     fn rank(&self, plan: &PathPlan, state: &PathState) -> Option<Rank> {
-        let place = self.peers.iter().position(|peer| *peer == plan.peer)?;
+        let position = self.peers.iter().position(|peer| *peer == plan.peer)?;
         let limits = self.sla.zip(state.quality);
         let missed = limits.filter(|(sla, quality)| !sla.is_met_by(*quality));
         let class = match (state.status, missed) {
@@ -109,7 +109,7 @@ impl PathPreference {
             (Status::Unknown, None) => PathClass::Untried,
             (Status::Up, None) => PathClass::Good,
         };
-        Some((class, self.vector_cost(plan)?, place, plan.cost))
+        Some((class, self.vector_cost(plan)?, position, plan.cost))
     }
 
     fn vector_cost(&self, plan: &PathPlan) -> Option<u32> {

@@ -22,9 +22,8 @@ impl DuplicationSequence {
     /// node that takes over starts far from its predecessor's numbers.
     pub fn next_number(&mut self, unix_ms: u64) -> u64 {
         let first = unix_ms.saturating_mul(1_000);
-        *self
-            .sent
-            .insert(self.sent.map_or(first, |it| it.wrapping_add(1)))
+        let next = self.sent.map_or(first, |it| it.wrapping_add(1));
+        *self.sent.insert(next)
     }
 
     /// Whether the peer's packet with this sequence number has not been delivered yet. A number outside the window is
@@ -43,9 +42,7 @@ impl DuplicationSequence {
 
     /// Records the delivery of a packet that passed [`Self::is_new`].
     pub fn mark_delivered(&mut self, number: u64, stamp: MessageStamp) {
-        let near = self
-            .newest
-            .filter(|(it, _)| it.abs_diff(number) < WINDOW_SIZE);
+        let near = self.newest.filter(|it| it.0.abs_diff(number) < WINDOW_SIZE);
         if near.is_none() {
             self.delivered.fill(0);
         }

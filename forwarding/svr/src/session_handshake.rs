@@ -124,6 +124,15 @@ pub struct HandshakeOutput {
     pub health_event: Option<HealthEvent>,
 }
 
+impl HandshakeOutput {
+    const fn new(message: Option<MetadataMessage>, health_event: Option<HealthEvent>) -> Self {
+        Self {
+            message,
+            health_event,
+        }
+    }
+}
+
 /// The metadata handshake and recovery state machine of one session.
 #[derive(Clone, Copy, Debug)]
 pub struct MetadataHandshake {
@@ -248,8 +257,8 @@ impl MetadataHandshake {
 
     /// The message to send out of band when `message` is attached to a packet of the session. A NAT or firewall that
     /// has lost the session blocks the responder's health checks, and only the initiator can reopen it.
-    pub fn out_of_band_message(&self, say: MetadataMessage) -> Option<MetadataMessage> {
-        (say == MetadataMessage::Check(HealthCheck::Retry) && self.end == SvrRole::Responder)
+    pub fn out_of_band_message(&self, message: MetadataMessage) -> Option<MetadataMessage> {
+        (message == MetadataMessage::Check(HealthCheck::Retry) && self.end == SvrRole::Responder)
             .then_some(MetadataMessage::EnableMetadata)
     }
 
@@ -279,10 +288,7 @@ impl MetadataHandshake {
             ),
             State::Active | State::Probing(_) => (None, None),
         };
-        HandshakeOutput {
-            message,
-            health_event,
-        }
+        HandshakeOutput::new(message, health_event)
     }
 
     /// Handles a sign that the peer has the session. It does not end a resync, because the packet may have been sent
@@ -298,10 +304,7 @@ impl MetadataHandshake {
             | State::Stranded
             | State::AwaitingMove => self.state,
         };
-        HandshakeOutput {
-            message,
-            health_event: None,
-        }
+        HandshakeOutput::new(message, None)
     }
 
     fn on_context(&mut self, now: Instant) -> HandshakeOutput {
@@ -313,27 +316,20 @@ impl MetadataHandshake {
             SvrRole::Responder if !is_one_way => State::Answering,
             SvrRole::Responder | SvrRole::Initiator => State::Active,
         };
-        let say = is_one_way.then(|| self.rate_limited(MetadataMessage::Acknowledgement, now));
+        let message = is_one_way.then(|| self.rate_limited(MetadataMessage::Acknowledgement, now));
         HandshakeOutput {
-            message: say.flatten(),
+            message: message.flatten(),
             ..self.on_confirmed(next, now)
         }
     }
 
     fn on_confirmed(&mut self, next: State, now: Instant) -> HandshakeOutput {
         (self.last_received_at, self.confirmed_at) = (now, now);
-        let note = match self.state {
-            State::Resync(tries) => Some(HealthEvent::Recovered(now.saturating_since(tries.since))),
-            State::Opening
-            | State::Moving(_)
-            | State::Answering
-            | State::Active
-            | State::Suspect
-            | State::Probing(_)
-            | State::Stranded
-            | State::AwaitingMove => None,
+        let State::Resync(tries) = self.state else {
+            return self.enter(next, None);
         };
-        self.enter(next, note)
+        let outage = now.saturating_since(tries.since);
+        self.enter(next, Some(HealthEvent::Recovered(outage)))
     }
 
     fn resync(&mut self, now: Instant) -> HandshakeOutput {
@@ -346,10 +342,7 @@ impl MetadataHandshake {
             | State::Stranded
             | State::AwaitingMove => State::Resync(Retries::first(now, INITIAL_RETRY_INTERVAL)),
         };
-        HandshakeOutput {
-            message: Some(MetadataMessage::Context),
-            health_event: None,
-        }
+        HandshakeOutput::new(Some(MetadataMessage::Context), None)
     }
 
     fn tick(&mut self, now: Instant) -> HandshakeOutput {
@@ -359,28 +352,21 @@ impl MetadataHandshake {
         if tries.next > now {
             return HandshakeOutput::default();
         }
-        let health_event = tries.record_retry(
-            now + INITIAL_RETRY_INTERVAL * (1 << tries.count.min(MAX_BACKOFF_DOUBLINGS)),
-        );
-        HandshakeOutput {
-            message: Some(MetadataMessage::Context),
-            health_event,
-        }
+        let delay = INITIAL_RETRY_INTERVAL * (1 << tries.count.min(MAX_BACKOFF_DOUBLINGS));
+        let health_event = tries.record_retry(now + delay);
+        HandshakeOutput::new(Some(MetadataMessage::Context), health_event)
     }
 
-    fn rate_limited(&mut self, say: MetadataMessage, now: Instant) -> Option<MetadataMessage> {
+    fn rate_limited(&mut self, message: MetadataMessage, now: Instant) -> Option<MetadataMessage> {
         let may = self.next_control_packet_at <= now;
         if may {
             self.next_control_packet_at = now + MIN_CONTROL_PACKET_INTERVAL;
         }
-        may.then_some(say)
+        may.then_some(message)
     }
 
     const fn enter(&mut self, state: State, health_event: Option<HealthEvent>) -> HandshakeOutput {
         self.state = state;
-        HandshakeOutput {
-            message: None,
-            health_event,
-        }
+        HandshakeOutput::new(None, health_event)
     }
 }

@@ -49,11 +49,8 @@ impl Capture {
             let Some(Map::Array(data) | Map::RingBuf(data)) = ebpf.map(name) else {
                 return Err(LoadError::Incomplete(name));
             };
-            let fd: OwnedFd = data
-                .fd()
-                .as_fd()
-                .try_clone_to_owned()
-                .map_err(LoadError::Share)?;
+            let fd = data.fd().as_fd().try_clone_to_owned();
+            let fd: OwnedFd = fd.map_err(LoadError::Share)?;
             Ok(Map::from_map_data(MapData::from_fd(fd)?)?)
         };
         let mut capture = Self {
@@ -123,11 +120,8 @@ impl<'a> Sample<'a> {
     fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (time, rest) = bytes.split_first_chunk::<8>()?;
         let (words, frame) = rest.split_at_checked(16)?;
-        let [length, captured, slot, flags] = words
-            .as_chunks::<4>()
-            .0
-            .first_chunk::<4>()?
-            .map(u32::from_ne_bytes);
+        let words = words.as_chunks::<4>().0.first_chunk::<4>()?;
+        let [length, captured, slot, flags] = words.map(u32::from_ne_bytes);
         Some(Self {
             time_ns: u64::from_ne_bytes(*time),
             slot: slot.try_into().ok()?,

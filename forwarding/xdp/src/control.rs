@@ -62,9 +62,8 @@ impl Control {
             return None;
         }
         let at = first_at.load(Ordering::Relaxed);
-        Some(Duration::from_nanos(
-            monotonic_ns().ok()?.saturating_sub(at),
-        ))
+        let now = monotonic_ns().ok()?;
+        Some(Duration::from_nanos(now.saturating_sub(at)))
     }
 }
 

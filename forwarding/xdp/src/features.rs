@@ -47,12 +47,8 @@ pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
     )?;
     let family = u16::try_from(family).map_err(io::Error::other)?;
     let device = (NETDEV_A_DEV_IFINDEX, &ifindex.to_ne_bytes()[..]);
-    let features = query_attribute(
-        &kernel,
-        (family, NETDEV_CMD_DEV_GET),
-        device,
-        NETDEV_A_DEV_XDP_FEATURES,
-    )?;
+    let command = (family, NETDEV_CMD_DEV_GET);
+    let features = query_attribute(&kernel, command, device, NETDEV_A_DEV_XDP_FEATURES)?;
     Ok(XdpFeatures {
         redirects: features & NETDEV_XDP_ACT_REDIRECT != 0,
         is_target: features & NETDEV_XDP_ACT_NDO_XMIT != 0,

@@ -68,19 +68,15 @@ pub(crate) enum Key {
 impl Key {
     /// Encodes `key`; `None` if its addresses are of different families.
     pub(crate) fn new(ingress: DevicePlace, key: &FlowKey) -> Option<Self> {
-        match (key.src.ip, key.dst.ip) {
-            (IpAddr::V4(src), IpAddr::V4(dst)) => Some(Self::V4(raw_key(
-                ingress,
-                key,
-                [src.octets(), dst.octets()],
-            ))),
-            (IpAddr::V6(src), IpAddr::V6(dst)) => Some(Self::V6(raw_key(
-                ingress,
-                key,
-                [src.octets(), dst.octets()],
-            ))),
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => None,
-        }
+        Some(match (key.src.ip, key.dst.ip) {
+            (IpAddr::V4(src), IpAddr::V4(dst)) => {
+                Self::V4(raw_key(ingress, key, [src.octets(), dst.octets()]))
+            }
+            (IpAddr::V6(src), IpAddr::V6(dst)) => {
+                Self::V6(raw_key(ingress, key, [src.octets(), dst.octets()]))
+            }
+            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return None,
+        })
     }
 }
 
@@ -102,13 +98,11 @@ const fn ports(key: &FlowKey) -> [[u8; 2]; 2] {
 impl Flow {
     /// Encodes the flow for its map; `None` if the translation would change the address family.
     pub(crate) fn entry(&self) -> Option<Entry> {
-        let Groups {
-            ingress,
-            owner,
-            egress,
-        } = self.groups;
+        let groups = self.groups;
+        let groups =
+            groups.ingress.ordinal() | groups.owner.ordinal() << 2 | groups.egress.ordinal() << 4;
         let head = FlowHeader {
-            groups: (ingress.ordinal() | owner.ordinal() << 2 | egress.ordinal() << 4).into(),
+            groups: groups.into(),
             next_hop: self.next_hop.0,
             generation: self.generation,
             mac: self.mac.0,
@@ -116,15 +110,13 @@ impl Flow {
             ports: ports(&self.egress_key),
             ..FlowHeader::default()
         };
-        match (
-            Key::new(self.ingress, &self.ingress_key)?,
-            Key::new(self.ingress, &self.egress_key)?,
-        ) {
-            (Key::V4(key), Key::V4(leaves)) => {
-                Some(Entry::V4(key, Flow4::new(&key, head, leaves.addresses)))
+        let key = Key::new(self.ingress, &self.ingress_key)?;
+        match (key, Key::new(self.ingress, &self.egress_key)?) {
+            (Key::V4(key), Key::V4(egress)) => {
+                Some(Entry::V4(key, Flow4::new(&key, head, egress.addresses)))
             }
-            (Key::V6(key), Key::V6(leaves)) => {
-                Some(Entry::V6(key, Flow6::new(&key, head, leaves.addresses)))
+            (Key::V6(key), Key::V6(egress)) => {
+                Some(Entry::V6(key, Flow6::new(&key, head, egress.addresses)))
             }
             (Key::V4(_), Key::V6(_)) | (Key::V6(_), Key::V4(_)) => None,
         }

@@ -39,10 +39,8 @@ struct Maps {
 
 impl Maps {
     fn newest_first(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        [&self.current]
-            .into_iter()
-            .chain(&self.previous)
-            .map(AsFd::as_fd)
+        let maps = [&self.current].into_iter().chain(&self.previous);
+        maps.map(AsFd::as_fd)
     }
 }
 
@@ -66,10 +64,8 @@ impl<K: Plain, V: Plain> FlowTable<K, V> {
 
     pub(crate) fn get(&self, key: &K) -> io::Result<Option<V>> {
         let maps = self.maps.read();
-        let found = maps
-            .newest_first()
-            .find_map(|map| lookup(map, key).transpose());
-        found.transpose()
+        let mut maps = maps.newest_first();
+        maps.find_map(|it| lookup(it, key).transpose()).transpose()
     }
 
     /// Removes a flow and returns it.
@@ -106,10 +102,8 @@ impl<K: Plain, V: Plain> FlowTable<K, V> {
     pub(crate) fn sweep(&self, keeps: impl Fn(&K, &V) -> bool) -> io::Result<usize> {
         let (map, mut swept) = (self.maps.read().current.try_clone()?, 0);
         Self::scan(map.as_fd(), |keys, values| {
-            let stale = keys
-                .iter()
-                .zip(values)
-                .filter(|(key, value)| !keeps(key, value));
+            let entries = keys.iter().zip(values);
+            let stale = entries.filter(|(key, value)| !keeps(key, value));
             let stale: Vec<_> = stale.map(|(key, _)| *key).collect();
             self.delete(&stale);
             swept += stale.len();

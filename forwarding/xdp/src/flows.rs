@@ -17,7 +17,7 @@ use crate::syscall::run_on_requests;
 /// Pending map changes are written without waiting for a flush once there are this many.
 const WRITE_BATCH_SIZE: usize = 64;
 
-/// The minimum number of flows to evict with one run of the `evict_program` program, which is expensive before Linux
+/// The minimum number of flows to evict with one run of `evict_program`, which is expensive before Linux
 /// 5.16. Fewer are evicted one by one.
 const MIN_BULK_EVICTION: usize = 16;
 
@@ -38,7 +38,7 @@ pub struct FlowsError {
 pub struct Flows {
     ipv4: FlowMap<Key4, Flow4>,
     ipv6: FlowMap<Key6, Flow6>,
-    /// The `evict_program` BPF program, which evicts flows in bulk.
+    /// The BPF program that evicts flows in bulk.
     evict_program: Arc<OwnedFd>,
 }
 
@@ -107,9 +107,9 @@ impl Flows {
     /// or cannot be read.
     pub fn take(&mut self, flows: &[(DevicePlace, FlowKey)]) -> Vec<Usage> {
         let mut usages = Vec::with_capacity(flows.len());
-        for some in flows.chunks(RECALLS) {
-            let keys = some.iter().map(|(ingress, key)| Key::new(*ingress, key));
-            let together = (some.len() >= MIN_BULK_EVICTION).then(|| self.take_many(keys.clone()));
+        for batch in flows.chunks(RECALLS) {
+            let keys = batch.iter().map(|(ingress, key)| Key::new(*ingress, key));
+            let together = (batch.len() >= MIN_BULK_EVICTION).then(|| self.take_many(keys.clone()));
             match together {
                 Some(Ok(taken)) => usages.extend(taken),
                 Some(Err(_)) | None => {
@@ -121,31 +121,29 @@ impl Flows {
     }
 
     fn take_one(&mut self, key: Option<Key>) -> io::Result<Usage> {
-        let decision = match key {
+        let head = match key {
             Some(Key::V4(key)) => self.ipv4.take(&key)?.map(|flow| flow.head),
             Some(Key::V6(key)) => self.ipv6.take(&key)?.map(|flow| flow.head),
             None => None,
         };
-        let it = decision.unwrap_or_default();
+        let it = head.unwrap_or_default();
         Ok(usage((it.packets, it.bytes, it.seen), monotonic_ns()?))
     }
 
     fn take_many(&mut self, keys: impl Iterator<Item = Option<Key>>) -> io::Result<Vec<Usage>> {
-        let order = |key| match key {
+        let request = |key| match key {
             Some(Key::V4(key)) => EvictRequest::from(key),
             Some(Key::V6(key)) => EvictRequest::from(key),
             None => EvictRequest::default(),
         };
-        let mut requests: Vec<_> = keys.map(order).collect();
+        let mut requests: Vec<_> = keys.map(request).collect();
         // Write the pending changes first, to keep their order.
         self.ipv4.write();
         self.ipv6.write();
         // The program searches only the current maps.
         let run = || run_on_requests(self.evict_program.as_fd(), &mut requests);
-        let ran = self
-            .ipv4
-            .table
-            .unless_growing(|| self.ipv6.table.unless_growing(run));
+        let (ipv4, ipv6) = (&self.ipv4.table, &self.ipv6.table);
+        let ran = ipv4.unless_growing(|| ipv6.unless_growing(run));
         ran.flatten().ok_or(io::ErrorKind::ResourceBusy)??;
         let now = monotonic_ns()?;
         let usage = |it: &EvictRequest| usage((it.packets, it.bytes, it.seen), now);
@@ -154,32 +152,26 @@ impl Flows {
 
     /// The counters of a flow; `None` if the flow is not in the map.
     pub fn usage(&self, ingress: DevicePlace, key: &FlowKey) -> io::Result<Option<Usage>> {
-        let decision = match Key::new(ingress, key) {
+        let head = match Key::new(ingress, key) {
             Some(Key::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.head),
             Some(Key::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.head),
             None => None,
         };
         let now = monotonic_ns()?;
-        Ok(decision.map(|it| usage((it.packets, it.bytes, it.seen), now)))
+        Ok(head.map(|it| usage((it.packets, it.bytes, it.seen), now)))
     }
 
     /// Removes the flows of generations other than `generation`, which the program no longer forwards. A flow that has
     /// counted packets and arrives on one of `devices` is kept, so that its session processor can evict it and read the
     /// counters. Returns the number removed.
     pub fn sweep(&self, generation: u16, devices: &[u32]) -> io::Result<usize> {
-        let keeps = |decision: &FlowHeader, ifindex: u32| {
-            let is_counted = decision.packets > 0 && devices.contains(&ifindex);
-            decision.generation == generation || is_counted
+        let keeps = |head: &FlowHeader, ifindex: u32| {
+            let is_counted = head.packets > 0 && devices.contains(&ifindex);
+            head.generation == generation || is_counted
         };
-        let ipv4 = self
-            .ipv4
-            .table
-            .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
-        let ipv6 = self
-            .ipv6
-            .table
-            .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
-        Ok(ipv4 + ipv6)
+        let (ipv4, ipv6) = (&self.ipv4.table, &self.ipv6.table);
+        let swept = ipv4.sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
+        Ok(swept + ipv6.sweep(|key, flow| keeps(&flow.head, key.ifindex))?)
     }
 
     /// Whether there are changes or errors pending for [`Flows::flush`].
@@ -283,12 +275,9 @@ impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
         if !keys.is_empty() {
             let (done, result) = self.table.update(keys, values);
             if let Err(cause) = result {
-                let lost = keys.len() - done.min(keys.len());
                 let before = self.lost.take().map_or(0, |error| error.lost);
-                self.lost = Some(FlowsError {
-                    lost: before + lost,
-                    cause,
-                });
+                let lost = before + keys.len().saturating_sub(done);
+                self.lost = Some(FlowsError { lost, cause });
             }
         }
         if !self.removed.is_empty() {

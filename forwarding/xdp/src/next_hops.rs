@@ -54,8 +54,8 @@ impl NextHops {
     }
 
     /// Writes a slot. With `None`, and during the write, its packets go to the session processors.
-    pub fn set(&mut self, place: NextHopSlot, next_hop: Option<NextHop>) {
-        let Some([check, words @ ..]) = self.entry(place) else {
+    pub fn set(&mut self, slot: NextHopSlot, next_hop: Option<NextHop>) {
+        let Some([check, words @ ..]) = self.entry(slot) else {
             return;
         };
         let raw = next_hop.map(encode).unwrap_or_default();
@@ -66,17 +66,15 @@ impl NextHops {
     }
 
     /// Whether the fast path has forwarded packets to this next hop since the last call.
-    pub fn take_used(&self, place: NextHopSlot) -> bool {
-        let used = self
-            .entry(place)
-            .and_then(|entry| entry.get(USED_FLAG_WORD));
+    pub fn take_used(&self, slot: NextHopSlot) -> bool {
+        let used = self.entry(slot).and_then(|it| it.get(USED_FLAG_WORD));
         used.is_some_and(|used| {
             used.load(Ordering::Relaxed) != 0 && used.swap(0, Ordering::Relaxed) != 0
         })
     }
 
-    fn entry(&self, place: NextHopSlot) -> Option<&'static [AtomicU32]> {
-        let start = usize::from(place.0) * WORDS;
+    fn entry(&self, slot: NextHopSlot) -> Option<&'static [AtomicU32]> {
+        let start = usize::from(slot.0) * WORDS;
         self.0.get(start..start + WORDS)
     }
 }

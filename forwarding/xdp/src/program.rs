@@ -166,11 +166,8 @@ impl Program {
             return Ok(*first);
         }
         let mut all = (0..u32::from(XSK_DEVICES)).map(|row| row * u32::from(QUEUES));
-        let free = all.find(|first| {
-            self.first_socket_indexes
-                .values()
-                .all(|taken| taken != first)
-        });
+        let taken = &self.first_socket_indexes;
+        let free = all.find(|first| taken.values().all(|it| it != first));
         let first = free.ok_or(LoadError::Full(XSK_DEVICES, "devices with AF_XDP"))?;
         self.first_socket_indexes.insert(ifindex, first);
         Ok(first)

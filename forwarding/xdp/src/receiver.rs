@@ -94,25 +94,24 @@ impl<T: Copy> Ring<T> {
         offset: &libc::xdp_ring_offset,
         size: u32,
     ) -> io::Result<Self> {
-        let place = |offset: u64| usize::try_from(offset).map_err(io::Error::other);
+        let to_usize = |offset: u64| usize::try_from(offset).map_err(io::Error::other);
+        let first = to_usize(offset.desc)?;
         let offsets = [
-            place(offset.producer)?,
-            place(offset.consumer)?,
-            place(offset.desc)?,
+            to_usize(offset.producer)?,
+            to_usize(offset.consumer)?,
+            first,
         ];
         let elements = usize::try_from(size).map_err(io::Error::other)? * size_of::<T>();
-        let [.., first] = offsets;
         let ring = Self {
             mapping: Mapping::ring(socket, first + elements, at)?,
             offsets,
             size,
             element: std::marker::PhantomData,
         };
-        let counters = [ring.counter(PRODUCER), ring.counter(CONSUMER)];
-        let whole = counters.iter().all(Option::is_some);
-        whole
-            .then_some(ring)
-            .ok_or_else(|| io::ErrorKind::InvalidData.into())
+        if ring.counter(PRODUCER).is_none() || ring.counter(CONSUMER).is_none() {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Ok(ring)
     }
 
     /// The ring's [`PRODUCER`] or [`CONSUMER`] index, as selected by `which`.
@@ -136,10 +135,8 @@ impl<T: Copy> Ring<T> {
     fn element(&self, number: u32) -> Option<NonNull<T>> {
         let index = usize::try_from(number & (self.size - 1)).ok()?;
         let [.., first] = self.offsets;
-        let place = self
-            .mapping
-            .at(first + index * size_of::<T>(), size_of::<T>())?;
-        Some(place.cast())
+        let offset = first + index * size_of::<T>();
+        Some(self.mapping.at(offset, size_of::<T>())?.cast())
     }
 
     /// Reads an element that the kernel has produced.
@@ -158,17 +155,11 @@ impl<T: Copy> Ring<T> {
         }
     }
 
-    /// Advances the producer index to `load_index`, which publishes the written elements.
-    fn set_producer(&mut self, count: u32) {
-        if let Some(counter) = self.counter(PRODUCER) {
-            counter.store(count, Ordering::Release);
-        }
-    }
-
-    /// Advances the consumer index to `load_index`, which releases the read elements.
-    fn set_consumer(&mut self, count: u32) {
-        if let Some(counter) = self.counter(CONSUMER) {
-            counter.store(count, Ordering::Release);
+    /// Advances the producer index, which publishes the written elements, or the consumer index, which releases the
+    /// read ones.
+    fn store_index(&mut self, which: usize, index: u32) {
+        if let Some(counter) = self.counter(which) {
+            counter.store(index, Ordering::Release);
         }
     }
 }
@@ -198,9 +189,9 @@ impl Receiver {
         let socket = unsafe { OwnedFd::from_raw_fd(socket) };
         // The kernel publishes a received frame before it releases the frame's fill ring entry, so that ring needs
         // spare entries.
-        let free_places = frames.saturating_mul(2);
-        let places = usize::try_from(frames).map_err(io::Error::other)?;
-        let memory = Mapping::anonymous(places * CHUNK_SIZE)?;
+        let fill_ring_size = frames.saturating_mul(2);
+        let chunks = usize::try_from(frames).map_err(io::Error::other)?;
+        let memory = Mapping::anonymous(chunks * CHUNK_SIZE)?;
         let description = libc::xdp_umem_reg_v1 {
             addr: memory.start.as_ptr() as u64,
             len: memory.length.get() as u64,
@@ -208,7 +199,7 @@ impl Receiver {
             headroom: 0,
         };
         set_option(&socket, libc::XDP_UMEM_REG, &description)?;
-        set_option(&socket, libc::XDP_UMEM_FILL_RING, &free_places)?;
+        set_option(&socket, libc::XDP_UMEM_FILL_RING, &fill_ring_size)?;
         set_option(
             &socket,
             libc::XDP_UMEM_COMPLETION_RING,
@@ -218,11 +209,11 @@ impl Receiver {
         let offsets = offsets(&socket)?;
         let fill = libc::off_t::try_from(libc::XDP_UMEM_PGOFF_FILL_RING);
         let fill = fill.map_err(io::Error::other)?;
-        let mut fill_ring = Ring::open(socket.as_fd(), fill, &offsets.fr, free_places)?;
+        let mut fill_ring = Ring::open(socket.as_fd(), fill, &offsets.fr, fill_ring_size)?;
         for frame in 0..frames {
             fill_ring.write(frame, u64::from(frame) * CHUNK_SIZE as u64);
         }
-        fill_ring.set_producer(frames);
+        fill_ring.store_index(PRODUCER, frames);
         let receiver = Self {
             rx_ring: Ring::open(socket.as_fd(), libc::XDP_PGOFF_RX_RING, &offsets.rx, frames)?,
             fill_ring,
@@ -255,10 +246,8 @@ impl Receiver {
     /// Passes the pending frames to `take` until it returns `false`; that frame and the later ones stay queued. Returns
     /// how long the first frame was queued.
     pub fn receive(&mut self, mut take: impl FnMut(&[u8]) -> bool) -> Option<Duration> {
-        let (first, end) = (
-            self.rx_ring.load_index(CONSUMER),
-            self.rx_ring.load_index(PRODUCER),
-        );
+        let first = self.rx_ring.load_index(CONSUMER);
+        let end = self.rx_ring.load_index(PRODUCER);
         let (mut next, mut free) = (first, self.fill_ring.load_index(PRODUCER));
         let mut waited = None;
         while next != end
@@ -278,17 +267,16 @@ impl Receiver {
             free = free.wrapping_add(1);
             next = next.wrapping_add(1);
         }
-        self.rx_ring.set_consumer(next);
-        self.fill_ring.set_producer(free);
+        self.rx_ring.store_index(CONSUMER, next);
+        self.fill_ring.store_index(PRODUCER, free);
         waited
     }
 
     /// The arrival timestamp and the frame that a descriptor points to. The program prepends the timestamp.
     fn frame(&self, arrived: &libc::xdp_desc) -> Option<(u64, &[u8])> {
         let length = usize::try_from(arrived.len).ok()?;
-        let start = self
-            .memory
-            .at(usize::try_from(arrived.addr).ok()?, length)?;
+        let offset = usize::try_from(arrived.addr).ok()?;
+        let start = self.memory.at(offset, length)?;
         // SAFETY: the bytes are in the mapping, and the kernel does not modify a received frame until its chunk returns
         // to the fill ring, which cannot happen while `self` is borrowed.
         let bytes = unsafe { std::slice::from_raw_parts(start.as_ptr(), length) };

@@ -47,6 +47,7 @@ struct ElementAttr {
 
 /// The `union bpf_attr` layout of the batch commands.
 #[repr(C)]
+#[derive(Default)]
 struct BatchAttr {
     in_batch: u64,
     out_batch: u64,
@@ -82,14 +83,9 @@ pub(crate) fn set_inner(
     index: u32,
     inner: Option<BorrowedFd<'_>>,
 ) -> io::Result<()> {
-    match inner {
-        Some(map) => write_element(
-            BPF_MAP_UPDATE_ELEM,
-            outer,
-            &index,
-            Some(&fd_number(map)?),
-            0,
-        ),
+    let inner = inner.map(fd_number).transpose()?;
+    match &inner {
+        Some(map) => write_element(BPF_MAP_UPDATE_ELEM, outer, &index, Some(map), 0),
         None => write_element::<_, u32>(BPF_MAP_DELETE_ELEM, outer, &index, None, 0),
     }
 }
@@ -189,14 +185,11 @@ fn batch_command<K: Plain, V: Plain>(
         Err(error) => return (0, Err(error)),
     };
     let mut attr = BatchAttr {
-        in_batch: 0,
-        out_batch: 0,
         keys: keys.as_ptr() as u64,
         values: values.map_or(0, |values| values.as_ptr() as u64),
         count,
         map_fd,
-        elem_flags: 0,
-        flags: 0,
+        ..BatchAttr::default()
     };
     // SAFETY: both slices outlive the call and have `count` elements, each as large as the map's.
     let result = unsafe { sys_bpf(command, &mut attr) };
@@ -223,8 +216,7 @@ pub(crate) fn list<K: Plain, V: Plain>(
         values: values.as_mut_ptr() as u64,
         count: u32::try_from(keys.len().min(values.len())).unwrap_or(u32::MAX),
         map_fd: fd_number(map)?,
-        elem_flags: 0,
-        flags: 0,
+        ..BatchAttr::default()
     };
     // SAFETY: both slices hold `count` elements of the map's sizes, and both cursors have the four bytes that a hash
     // map needs; all of them outlive the call.
@@ -333,15 +325,9 @@ pub(crate) fn run_on_requests<T: Plain>(
 /// `attr` must have the layout that `command` expects, and every address in it must point to a buffer of the size that
 /// the map requires.
 unsafe fn sys_bpf<T>(command: libc::c_long, attr: &mut T) -> io::Result<RawFd> {
+    let attr = std::ptr::from_mut(attr);
     // SAFETY: guaranteed by the caller; the size is that of the structure.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_bpf,
-            command,
-            std::ptr::from_mut(attr),
-            size_of::<T>(),
-        )
-    };
+    let result = unsafe { libc::syscall(libc::SYS_bpf, command, attr, size_of::<T>()) };
     if result < 0 {
         Err(io::Error::last_os_error())
     } else {

@@ -8,7 +8,6 @@ use wire::{Frame, Payload};
 
 pub(crate) const BROADCAST: (MacAddr, Ipv4Addr) = (MacAddr::BROADCAST, Ipv4Addr::BROADCAST);
 
-/// A received message.
 pub(crate) struct Incoming {
     pub(crate) src_mac: MacAddr,
     pub(crate) src: Ipv4Addr,
@@ -44,7 +43,6 @@ impl Incoming {
     }
 }
 
-/// A message to send.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) src: SocketAddrV4,

@@ -45,25 +45,19 @@ impl Timers {
     /// A granted lease must not end early, so its timer loses only time that has certainly passed.
     /// The client's lease must not end late, so its timer also follows a plausible wall clock.
     fn start(self, durable: &mut Durable, now: Now, uptime: Option<Uptime>) {
-        let same_boot = self
-            .uptime
-            .zip(uptime)
-            .filter(|(old, new)| old.boot_id == new.boot_id);
+        let uptimes = self.uptime.zip(uptime);
+        let same_boot = uptimes.filter(|(old, new)| old.boot_id == new.boot_id);
         let certain_ms = same_boot.map_or(0, |(old, new)| new.ms.saturating_sub(old.ms));
-        let wall_ms = now
-            .unix_ms
-            .checked_sub(self.unix_ms)
-            .filter(|it| *it < MAX_PLAUSIBLE_MS);
+        let wall_ms = now.unix_ms.checked_sub(self.unix_ms);
+        let wall_ms = wall_ms.filter(|it| *it < MAX_PLAUSIBLE_MS).unwrap_or(0);
         let before = |ms| Now {
             ms: now.ms.saturating_sub(ms),
             ..now
         };
         self.server
             .start(durable.server_timers(), before(certain_ms));
-        self.client.start(
-            durable.client_timers(),
-            before(certain_ms.max(wall_ms.unwrap_or(0))),
-        );
+        let likely = before(certain_ms.max(wall_ms));
+        self.client.start(durable.client_timers(), likely);
     }
 }
 

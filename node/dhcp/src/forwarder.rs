@@ -243,10 +243,8 @@ impl<N: DnsNetwork> Forwarder<N> {
         let mut link = self.instance.as_mut().map(|it| &mut it.link);
         // A restart pauses the measurement. A lasting failure is a fault of its own.
         if link.is_some() || !self.can_reach {
-            let answers = link
-                .as_mut()
-                .map(|it| it.traffic.take_answers())
-                .unwrap_or_default();
+            let answers = link.as_mut().map(|it| it.traffic.take_answers());
+            let answers = answers.unwrap_or_default();
             let due = self.monitor.round(&plan.resolvers, self.can_reach, answers);
             if let Some(link) = link {
                 link.probe(due).await;
@@ -314,10 +312,8 @@ pub(crate) fn hosts(plan: &Plan, mut leases: Vec<Granted>) -> String {
     });
     leases.sort_by_key(|it| it.expires_ms);
     let entry = |lease: &Granted| {
-        let options = plan
-            .servers
-            .get(&lease.interface)?
-            .options_for(lease.address);
+        let server = plan.servers.get(&lease.interface)?;
+        let options = server.options_for(lease.address);
         let name = format!("{}.{}", lease.name, options.domain_name?);
         let line = format!("{} {name}\n", lease.address);
         Some((name, line))

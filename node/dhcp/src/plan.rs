@@ -84,14 +84,8 @@ impl Plan {
         if interface.dns_forwarder {
             let is_global =
                 |ip: &IpAddr| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-            self.forwarders.insert(
-                giid,
-                addresses
-                    .clone()
-                    .map(|it| it.ip)
-                    .filter(is_global)
-                    .collect(),
-            );
+            let ips = addresses.clone().map(|it| it.ip).filter(is_global);
+            self.forwarders.insert(giid, ips.collect());
         }
         match &interface.dhcp {
             Dhcp::Client => return,
@@ -111,12 +105,9 @@ impl Plan {
                 } else {
                     upstream.collect()
                 };
-                server
-                    .options
-                    .servers
-                    .entry(option::DOMAIN_SERVER)
-                    .or_insert(resolvers);
-                server.options.servers.entry(option::ROUTER).or_insert(own);
+                let options = &mut server.options.servers;
+                options.entry(option::DOMAIN_SERVER).or_insert(resolvers);
+                options.entry(option::ROUTER).or_insert(own);
                 self.servers.insert(giid, server);
             }
         }
@@ -129,10 +120,8 @@ impl Plan {
 
     /// The name of one of this node's interfaces.
     pub fn name(&self, interface: Giid) -> String {
-        self.names
-            .get(&interface)
-            .map(Name::to_string)
-            .unwrap_or_default()
+        let name = self.names.get(&interface);
+        name.map(Name::to_string).unwrap_or_default()
     }
 
     /// All addresses on which the DNS forwarder answers.

@@ -35,6 +35,12 @@ struct Finished {
     at_ms: u64,
 }
 
+impl Finished {
+    const fn new(users: Vec<MacAddr>, at_ms: u64) -> Self {
+        Self { users, at_ms }
+    }
+}
+
 /// Running and finished probes: at most one of each per pool address.
 #[derive(Default)]
 pub(crate) struct Probes {
@@ -62,13 +68,8 @@ impl Probes {
                 return true;
             }
             if probe.attempts == ATTEMPTS {
-                self.finished.insert(
-                    *address,
-                    Finished {
-                        users: Vec::new(),
-                        at_ms: now_ms,
-                    },
-                );
+                self.finished
+                    .insert(*address, Finished::new(Vec::new(), now_ms));
                 return false;
             }
             probe.attempts += 1;
@@ -78,15 +79,10 @@ impl Probes {
     }
 
     /// Records an ARP reply. A late one still prevents the ACK.
-    pub(crate) fn heard(&mut self, sender: Station, now_ms: u64) {
+    pub(crate) fn record_reply(&mut self, sender: Station, now_ms: u64) {
         if self.running.remove(&sender.ip).is_some() {
-            self.finished.insert(
-                sender.ip,
-                Finished {
-                    users: vec![sender.mac],
-                    at_ms: now_ms,
-                },
-            );
+            let probe = Finished::new(vec![sender.mac], now_ms);
+            self.finished.insert(sender.ip, probe);
         } else if let Some(Finished { users, .. }) = self.finished.get_mut(&sender.ip)
             && users.len() < MAX_USERS
             && !users.contains(&sender.mac)
@@ -128,13 +124,8 @@ impl Probes {
 
     pub(crate) fn prune(&mut self, now_ms: u64) {
         self.finished.retain(|_, it| {
-            now_ms
-                < it.at_ms
-                    + if it.users.is_empty() {
-                        VALID_MS
-                    } else {
-                        AVOID_MS
-                    }
+            let is_free = it.users.is_empty();
+            now_ms < it.at_ms + if is_free { VALID_MS } else { AVOID_MS }
         });
     }
 }

@@ -37,10 +37,8 @@ pub(crate) fn compose(
         let seconds = server.lease_seconds;
         reply.set(option::LEASE_TIME, seconds.to_be_bytes());
         reply.set(option::RENEWAL_TIME, (seconds / 2).to_be_bytes());
-        reply.set(
-            option::REBINDING_TIME,
-            (seconds - seconds / 8).to_be_bytes(),
-        );
+        let rebinds = seconds - seconds / 8;
+        reply.set(option::REBINDING_TIME, rebinds.to_be_bytes());
     }
     if let Some(address) = address {
         add_parameters(&mut reply, server, request, server.options_for(address));
@@ -63,11 +61,9 @@ fn add_parameters(
     request: &Message,
     options: DhcpOptions,
 ) {
-    reply.set(option::SUBNET_MASK, server.address.netmask().octets());
-    reply.set(
-        option::BROADCAST_ADDRESS,
-        server.address.broadcast().octets(),
-    );
+    let subnet = server.address;
+    reply.set(option::SUBNET_MASK, subnet.netmask().octets());
+    reply.set(option::BROADCAST_ADDRESS, subnet.broadcast().octets());
     let mut offer = |code, value: Vec<u8>| {
         let requested = request.get(option::PARAMETERS);
         if !value.is_empty() && requested.is_none_or(|codes| codes.contains(&code)) {
@@ -94,10 +90,8 @@ fn add_parameters(
 /// The value of option 121 (RFC 3442). It includes the default route, because a client that uses it ignores option 3.
 fn classless_routes(options: &DhcpOptions) -> Vec<u8> {
     let mut routes = options.routes.clone();
-    let gateway = options
-        .servers
-        .get(&option::ROUTER)
-        .and_then(|it| it.first());
+    let gateways = options.servers.get(&option::ROUTER);
+    let gateway = gateways.and_then(|it| it.first());
     if let Some(gateway) = gateway.filter(|_| !routes.is_empty()) {
         routes.entry(Ipv4Net::default()).or_insert(*gateway);
     }

@@ -19,12 +19,8 @@ const FAULT_ROUNDS: u64 = 8;
 
 /// A recursive query with a random ID (RFC 1035 §4.1).
 pub(crate) fn query(question: &[u8]) -> Vec<u8> {
-    [
-        &rand::random::<[u8; 2]>()[..],
-        &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0],
-        question,
-    ]
-    .concat()
+    let id: [u8; 2] = rand::random();
+    [&id[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0], question].concat()
 }
 
 /// The resolvers' answers in one round.
@@ -114,9 +110,8 @@ impl Monitor {
         if answers.has_resolved_probe || answers.resolved.is_some() && self.fault().is_some() {
             self.resolves_probes = answers.has_resolved_probe;
         }
-        let answered = answers
-            .resolved
-            .or(answers.refused.filter(|_| !self.resolves_probes));
+        let refused = answers.refused.filter(|_| !self.resolves_probes);
+        let answered = answers.resolved.or(refused);
         let answered = answered.filter(|it| resolvers.contains(it));
         if answered.is_some() || !can_reach && !resolvers.is_empty() {
             (self.silent_rounds, self.preferred) = (0, answered);

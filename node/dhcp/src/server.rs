@@ -57,26 +57,20 @@ impl<'a> Request<'a> {
         now: Now,
     ) -> Option<Self> {
         let id = message.get(option::CLIENT_ID).filter(|id| !id.is_empty());
+        let name = message.get(option::HOST_NAME).and_then(label);
         let mut host = Host {
             id: id.map_or_else(|| [&[1][..], &message.chaddr.0].concat(), Vec::from),
             mac: message.chaddr,
-            name: message
-                .get(option::HOST_NAME)
-                .and_then(label)
-                .unwrap_or_default(),
+            name: name.unwrap_or_default(),
         };
-        let is_for_another = message
-            .address(option::SERVER_ID)
-            .is_some_and(|id| id != server.address.addr());
+        let server_id = message.address(option::SERVER_ID);
+        let is_for_another = server_id.is_some_and(|id| id != server.address.addr());
         if is_for_another || !message.giaddr.is_unspecified() || host.id.len() > u8::MAX.into() {
             return None;
         }
         let mut fixed = None;
-        if let Some((address, assignment)) = server
-            .assignments
-            .iter()
-            .find(|(_, it)| matches(&it.host, &host))
-        {
+        let mut assignments = server.assignments.iter();
+        if let Some((address, assignment)) = assignments.find(|(_, it)| matches(&it.host, &host)) {
             let holder = table.get(*address).filter(|it| it.is_live(now.ms));
             if holder.is_none_or(|it| matches(&assignment.host, &it.host)) {
                 fixed = Some(*address);
@@ -108,10 +102,8 @@ impl<'a> Request<'a> {
     pub(crate) fn decide(&self, table: &mut Table, offers: &mut Offers) -> Decision {
         let address = self.address();
         let is_on_link = self.server.address.contains(&address);
-        let is_holder = is_on_link
-            && table
-                .get(address)
-                .is_some_and(|it| it.host.id == self.host.id);
+        let binding = table.get(address);
+        let is_holder = is_on_link && binding.is_some_and(|it| it.host.id == self.host.id);
         match self.message.kind() {
             Some(Kind::DISCOVER) => self.offer(table, offers),
             Some(Kind::REQUEST) => self.acknowledge(table, address),
@@ -231,11 +223,9 @@ impl<'a> Request<'a> {
         let from_end =
             table.is_incomplete(self.now.ms) || self.probes.has_unknown_host(self.server.address);
         let age = |it: &Ipv4Addr| {
-            (
-                had_conflict(it),
-                offers.get(it).map(|(_, at_ms)| *at_ms),
-                table.get(*it).map(Binding::ends_ms),
-            )
+            let offered_ms = offers.get(it).map(|(_, at_ms)| *at_ms);
+            let ends_ms = table.get(*it).map(Binding::ends_ms);
+            (had_conflict(it), offered_ms, ends_ms)
         };
         offered
             .filter(is_usable)
@@ -285,10 +275,8 @@ fn matches(configured: &DhcpHost, host: &Host) -> bool {
 /// The first label of a client's name, if it is safe to print and to publish in DNS.
 fn label(name: &[u8]) -> Option<String> {
     let label = name.split(|byte| matches!(byte, b'.' | 0)).next()?;
-    let is_valid = label.len() < 64
-        && label.first()?.is_ascii_alphanumeric()
-        && label
-            .iter()
-            .all(|it| it.is_ascii_alphanumeric() || *it == b'-');
+    let is_allowed = |it: &u8| it.is_ascii_alphanumeric() || *it == b'-';
+    let is_valid =
+        label.len() < 64 && label.first()?.is_ascii_alphanumeric() && label.iter().all(is_allowed);
     is_valid.then(|| String::from_utf8_lossy(label).to_ascii_lowercase())
 }

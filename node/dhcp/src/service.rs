@@ -125,10 +125,8 @@ impl<N: Network> Actor for Service<N> {
             self.resume(parked);
         }
         let Context { status, store, .. } = &mut self.context;
-        status.is_synchronized = store
-            .replication
-            .get()
-            .then_some(store.table.is_synchronized);
+        let replicates = *store.replication.get();
+        status.is_synchronized = replicates.then_some(store.table.is_synchronized);
         status.is_incomplete = store.table.is_incomplete(now.ms);
         status.write_error.clone_from(&store.write_error);
         self.outputs.status.send_if_changed(status.clone());
@@ -284,14 +282,10 @@ fn relay(context: &mut Context<impl Network>, interface: Giid, incoming: &Incomi
             .map(|(giid, reply)| context.send(giid, &reply))
             .is_some();
     }
-    let requests = relays
-        .get(&interface)
-        .map(|it| relay::to_servers(it, message));
-    let requests = requests.unwrap_or_default();
-    for frame in requests
-        .iter()
-        .filter_map(|it| it.frame(MacAddr::PUNT_INTERFACE))
-    {
+    let agent = relays.get(&interface);
+    let requests = agent.map_or_else(Vec::new, |it| relay::to_servers(it, message));
+    let mac = MacAddr::PUNT_INTERFACE;
+    for frame in requests.iter().filter_map(|it| it.frame(mac)) {
         context.network.route(&frame);
     }
     !requests.is_empty()

@@ -116,11 +116,8 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         if client.state.is_some() && client.lease.is_none() {
             let (name, refusal) = (plan.name(*interface), client.refusal.as_deref());
             let reason = refusal.unwrap_or("no server has granted one");
-            add(
-                "dhcp-no-lease",
-                &name,
-                format!("{name} has no DHCP lease: {reason}"),
-            );
+            let message = format!("{name} has no DHCP lease: {reason}");
+            add("dhcp-no-lease", &name, message);
         }
     }
     faults

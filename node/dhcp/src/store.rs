@@ -16,7 +16,6 @@ use crate::plan::Plan;
 use crate::table::{Acknowledgement, Durable, GRACE_MS, Host, Share, Table, Update};
 use crate::time::Now;
 
-/// The result of an access to the lease file.
 pub(crate) enum DiskResult {
     Read(io::Result<Durable>),
     Written(io::Result<()>),
@@ -112,7 +111,6 @@ impl<T> Store<T> {
         self.abandon_peer()
     }
 
-    /// The number of waiters.
     pub(crate) fn waiting(&self) -> usize {
         self.for_disk.len() + self.for_peer.len()
     }
@@ -198,10 +196,8 @@ impl<T> Store<T> {
                 self.disk
                     .spawn_blocking(move || DiskResult::Read(file::read(&path, now)));
             } else if let Some(durable) = self.table.unsaved() {
-                let (path, bytes) = (
-                    self.path.clone(),
-                    file::encode(durable, now, Uptime::read()),
-                );
+                let path = self.path.clone();
+                let bytes = file::encode(durable, now, Uptime::read());
                 self.table.set_saved(true);
                 let write =
                     move || DiskResult::Written(bytes.and_then(|it| file::write(&path, &it)));

@@ -135,10 +135,8 @@ impl Table {
     }
 
     pub(crate) fn in_subnet(&self, subnet: Ipv4Net) -> impl Iterator<Item = (Ipv4Addr, &Binding)> {
-        let bindings = self
-            .durable
-            .bindings
-            .range(subnet.network()..=subnet.broadcast());
+        let range = subnet.network()..=subnet.broadcast();
+        let bindings = self.durable.bindings.range(range);
         bindings.map(|(address, binding)| (*address, binding))
     }
 

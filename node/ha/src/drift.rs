@@ -116,10 +116,8 @@ impl DriftMonitor {
             Precision::Exact => 1,
             Precision::InFlight => MISMATCH_SAMPLES,
         };
-        let mut shards: Vec<_> = self
-            .shards
-            .iter()
-            .enumerate()
+        let shards = self.shards.iter().enumerate();
+        let mut shards: Vec<_> = shards
             .filter(|(_, shard)| shard.mismatches >= least)
             .map(|(number, shard)| (shard.verified_at, number))
             .collect();

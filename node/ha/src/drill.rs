@@ -64,15 +64,15 @@ impl LossGauge {
     }
 
     /// Adds a sample. If it completes a window, returns the worst loss in that window.
-    pub fn add_sample(&mut self, tally: &PacketCounts) -> Option<Loss> {
+    pub fn add_sample(&mut self, sample: &PacketCounts) -> Option<Loss> {
         // The clock and counters of a restarted node begin at zero.
-        self.window_start.take_if(|since| since.at > tally.at);
-        let since = self.window_start.get_or_insert_with(|| tally.clone());
-        if tally.at - since.at < RATE_WINDOW {
+        self.window_start.take_if(|since| since.at > sample.at);
+        let since = self.window_start.get_or_insert_with(|| sample.clone());
+        if sample.at - since.at < RATE_WINDOW {
             return None;
         }
-        let since = core::mem::replace(since, tally.clone());
-        self.worst_loss([&since, tally])
+        let since = core::mem::replace(since, sample.clone());
+        self.worst_loss([&since, sample])
     }
 
     /// The worst loss between two samples of either node; `None` if no interface has a baseline.
@@ -90,8 +90,8 @@ impl LossGauge {
 
 /// The packet rate of `interface` between two samples, in packets per second.
 fn rate(interface: Giid, first: &PacketCounts, last: &PacketCounts) -> Option<u64> {
-    let count = |tally: &PacketCounts| {
-        let found = tally.packets.iter().find(|(id, _)| *id == interface);
+    let count = |sample: &PacketCounts| {
+        let found = sample.packets.iter().find(|(id, _)| *id == interface);
         found.map(|(_, packets)| *packets)
     };
     let packets = u128::from(count(last)?.saturating_sub(count(first)?));
@@ -106,7 +106,7 @@ mod tests {
     const LAN: Giid = Giid(1);
     const WAN: Giid = Giid(2);
 
-    fn tally(millis: u64, lan: u64, wan: u64) -> PacketCounts {
+    fn sample(millis: u64, lan: u64, wan: u64) -> PacketCounts {
         PacketCounts {
             at: Instant::START + Duration::from_millis(millis),
             packets: vec![(LAN, lan), (WAN, wan)],
@@ -114,44 +114,44 @@ mod tests {
     }
 
     fn gauge(lan: u64, wan: u64) -> LossGauge {
-        LossGauge::new(&[LAN, WAN], [&tally(0, 0, 0), &tally(1_000, lan, wan)])
+        LossGauge::new(&[LAN, WAN], [&sample(0, 0, 0), &sample(1_000, lan, wan)])
     }
 
     #[test]
     fn rate_drop_on_one_interface_is_reported_as_loss() {
         let mut gauge = gauge(1_000, 1_000);
-        assert_eq!(gauge.add_sample(&tally(7_000, 40, 40)), None);
+        assert_eq!(gauge.add_sample(&sample(7_000, 40, 40)), None);
         assert_eq!(
-            gauge.add_sample(&tally(7_400, 440, 440)),
+            gauge.add_sample(&sample(7_400, 440, 440)),
             None,
             "too short a time"
         );
         let percent = gauge
-            .add_sample(&tally(7_500, 560, 540))
+            .add_sample(&sample(7_500, 560, 540))
             .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
         let loss = Loss {
             interface: WAN,
             percent: 80,
         };
-        assert_eq!(gauge.add_sample(&tally(8_000, 1_060, 640)), Some(loss));
+        assert_eq!(gauge.add_sample(&sample(8_000, 1_060, 640)), Some(loss));
     }
 
     #[test]
     fn quiet_interfaces_and_those_of_other_groups_are_ignored() {
-        let silence = [&tally(0, 0, 0), &tally(500, 0, 0)];
+        let silence = [&sample(0, 0, 0), &sample(500, 0, 0)];
         assert_eq!(gauge(49, 49).worst_loss(silence), None);
-        let of_lan = LossGauge::new(&[LAN], [&tally(0, 0, 0), &tally(1_000, 0, 1_000)]);
+        let of_lan = LossGauge::new(&[LAN], [&sample(0, 0, 0), &sample(1_000, 0, 1_000)]);
         assert_eq!(of_lan.worst_loss(silence), None);
     }
 
     #[test]
     fn measurement_window_restarts_when_the_node_restarts() {
         let mut gauge = gauge(1_000, 1_000);
-        gauge.add_sample(&tally(9_000, 9_000, 9_000));
-        assert_eq!(gauge.add_sample(&tally(100, 0, 0)), None);
+        gauge.add_sample(&sample(9_000, 9_000, 9_000));
+        assert_eq!(gauge.add_sample(&sample(100, 0, 0)), None);
         let percent = gauge
-            .add_sample(&tally(600, 500, 500))
+            .add_sample(&sample(600, 500, 500))
             .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
     }

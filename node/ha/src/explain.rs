@@ -84,6 +84,28 @@ pub struct Consequence {
     pub sessions_lost: Option<u64>,
 }
 
+impl Consequence {
+    /// A failure that interrupts no traffic.
+    fn harmless(part: Component, effect: String) -> Self {
+        Self {
+            part,
+            effect,
+            gap: Some(Duration::ZERO),
+            sessions_lost: Some(0),
+        }
+    }
+
+    /// A failure after which traffic stays down until a repair.
+    fn outage(part: Component, effect: String, sessions_lost: Option<u64>) -> Self {
+        Self {
+            part,
+            effect,
+            gap: None,
+            sessions_lost,
+        }
+    }
+}
+
 /// Predicts the effect of each component's failure, most severe first. Total and pure.
 pub fn explain(site: &ExplainInputs<'_>) -> Vec<Consequence> {
     let facts = site.facts;
@@ -108,12 +130,7 @@ pub fn explain(site: &ExplainInputs<'_>) -> Vec<Consequence> {
     let interface = |name: &Name| target.interface_fails(name, site);
     all.extend(site.interfaces.iter().map(interface));
     all.extend(facts.links.iter().map(|link| site.link_fails(&link.name)));
-    all.extend(
-        facts
-            .witness
-            .as_ref()
-            .map(|witness| site.witness_fails(witness)),
-    );
+    all.extend(facts.witness.iter().map(|it| site.witness_fails(it)));
     all
 }
 
@@ -123,11 +140,9 @@ impl ExplainInputs<'_> {
         let facts = self.facts;
         let there = facts.peer.iter().map(|peer| &peer.name);
         let nodes = core::iter::once(&facts.here.name).chain(there);
-        let unchanged = |name: &String| Consequence {
-            part: Component::Standby(name.clone()),
-            effect: "no change: no node is forwarding; see 'tandem show ha'".to_owned(),
-            gap: None,
-            sessions_lost: Some(0),
+        let effect = "no change: no node is forwarding; see 'tandem show ha'";
+        let unchanged = |name: &String| {
+            Consequence::outage(Component::Standby(name.clone()), effect.to_owned(), Some(0))
         };
         nodes.map(unchanged).collect()
     }
@@ -135,18 +150,15 @@ impl ExplainInputs<'_> {
     fn active_fails(&self, name: &str, target: &FailoverTarget) -> Consequence {
         let part = Component::Active(name.to_owned());
         if !target.can_forward {
-            return Consequence {
-                part,
-                effect: match self.facts.peer {
-                    Some(_) => "forwarding stops until it recovers",
-                    None => "forwarding stops until it recovers, unless another router has the same virtual addresses",
+            let effect = match self.facts.peer {
+                Some(_) => "forwarding stops until it recovers",
+                None => {
+                    "forwarding stops until it recovers, unless another router has the same virtual addresses"
                 }
-                .to_owned(),
-                gap: None,
-                sessions_lost: self.sessions,
             };
+            return Consequence::outage(part, effect.to_owned(), self.sessions);
         }
-        let hears = self.facts.links.iter().any(|link| link.up);
+        let has_ha_link = self.facts.links.iter().any(|link| link.up);
         // A node with a link down delays its takeover, so that other routers can go first.
         let fault_delay = match target.unready_role {
             Some(NodeRole::Failed) => self.timers.advertisement * 5,
@@ -155,34 +167,24 @@ impl ExplainInputs<'_> {
         Consequence {
             part,
             effect: format!("{}{}", target.takeover_effect(), self.quorum_loss_suffix()),
-            gap: target.gap(self.timers.takeover(hears) + fault_delay),
+            gap: target.gap(self.timers.takeover(has_ha_link) + fault_delay),
             sessions_lost: target.sessions_lost,
         }
     }
 
     fn standby_fails(&self, name: &str, active: &str, target: &FailoverTarget) -> Consequence {
         let part = Component::Standby(name.to_owned());
-        let lent: Vec<_> = target.served_by_standby().map(Name::as_str).collect();
-        if !lent.is_empty() && self.facts.links.iter().any(|link| link.up) {
-            let lent = lent.join(" and ");
-            return Consequence {
-                part,
-                effect: format!(
-                    "node {active} uses its link on {lent}: traffic there stops until either is repaired"
-                ),
-                gap: None,
-                sessions_lost: self.sessions,
-            };
+        let borrowed: Vec<_> = target.served_by_standby().map(Name::as_str).collect();
+        if !borrowed.is_empty() && self.facts.links.iter().any(|link| link.up) {
+            let borrowed = borrowed.join(" and ");
+            let effect = format!(
+                "node {active} uses its link on {borrowed}: traffic there stops until either is repaired"
+            );
+            return Consequence::outage(part, effect, self.sessions);
         }
-        Consequence {
-            part,
-            effect: format!(
-                "node {active} keeps forwarding, unprotected{}",
-                self.quorum_loss_suffix()
-            ),
-            gap: Some(Duration::ZERO),
-            sessions_lost: Some(0),
-        }
+        let suffix = self.quorum_loss_suffix();
+        let effect = format!("node {active} keeps forwarding, unprotected{suffix}");
+        Consequence::harmless(part, effect)
     }
 
     /// A message suffix saying that a node failure also loses the quorum; empty if a healthy witness votes.

@@ -40,10 +40,10 @@ impl LagMeter {
     pub fn stats(&self, now: Duration) -> Lag {
         let mut sorted: Vec<_> = self.samples.iter().copied().collect();
         sorted.sort_unstable();
-        let place = (sorted.len() * 99).div_ceil(100).saturating_sub(1);
+        let index = (sorted.len() * 99).div_ceil(100).saturating_sub(1);
         Lag {
             now,
-            p99: sorted.get(place).copied().unwrap_or_default(),
+            p99: sorted.get(index).copied().unwrap_or_default(),
             worst: self.worst.max(now),
         }
     }

@@ -89,12 +89,8 @@ pub struct Measurements {
 /// The priority penalty for `faults`. One essential service outweighs all auxiliary ones.
 pub fn penalty(faults: &[ServiceFault]) -> u16 {
     let sum = |impact, weight: u16| -> u16 {
-        faults
-            .iter()
-            .filter(|it| it.impact == impact)
-            .take(3)
-            .map(|_| weight)
-            .sum()
+        let matching = faults.iter().filter(|it| it.impact == impact);
+        matching.take(3).map(|_| weight).sum()
     };
     match sum(Impact::Essential, 40) + sum(Impact::Auxiliary, 12) {
         0 => 0,

@@ -208,7 +208,7 @@ impl Placement {
             self.ready_since = None;
             return NextAction::NoAction;
         };
-        let arrival = self.update_baseline(since, facts, now);
+        let baseline = self.update_baseline(since, facts, now);
         if facts.affinity != GroupAffinity::Connected {
             return self.when_split(facts, now);
         }
@@ -216,7 +216,7 @@ impl Placement {
             self.outweighed_since = None;
             self.able_since = None;
             self.ready_since = None;
-            return self.when_peer_unreachable(arrival, facts, now);
+            return self.when_peer_unreachable(baseline, facts, now);
         };
         self.surpassed_since = None;
         let is_due = match facts.request {
@@ -233,7 +233,7 @@ impl Placement {
         if peer.reaches_more_than(facts.local) {
             self.ready_since = None;
             let has_more_links = peer.links_down < facts.local.links_down;
-            return self.when_peer_reaches_more(arrival, has_more_links, facts, now);
+            return self.when_peer_reaches_more(baseline, has_more_links, facts, now);
         }
         self.outweighed_since = None;
         self.able_since = None;
@@ -244,7 +244,7 @@ impl Placement {
         if policy != FailbackPolicy::Never && now - since < SWITCHOVER_REASON_DELAY {
             return NextAction::AwaitConfirmation;
         }
-        self.when_peer_has_priority((policy, hold_time), arrival, facts, now)
+        self.when_peer_has_priority((policy, hold_time), baseline, facts, now)
     }
 
     fn update_baseline(
@@ -253,8 +253,8 @@ impl Placement {
         facts: &PlacementFacts,
         now: Instant,
     ) -> TakeoverBaseline {
-        let before = self.baseline.filter(|came| came.at == since);
-        let mut arrival = before.unwrap_or(TakeoverBaseline {
+        let before = self.baseline.filter(|it| it.at == since);
+        let mut baseline = before.unwrap_or(TakeoverBaseline {
             at: since,
             lost: facts.local.penalty,
             fault: facts.fault,
@@ -262,23 +262,21 @@ impl Placement {
             peer_links_down: facts.peer.map_or(0, |peer| peer.links_down),
             was_requested: false,
         });
-        arrival.fault = arrival.fault.min(facts.fault);
-        arrival.was_requested |= facts.request == PlacementRequest::Stay;
-        if arrival.was_requested && now - since < MANUAL_SWITCHOVER_GRACE {
-            arrival.lost = arrival.lost.max(facts.local.penalty);
+        baseline.fault = baseline.fault.min(facts.fault);
+        baseline.was_requested |= facts.request == PlacementRequest::Stay;
+        if baseline.was_requested && now - since < MANUAL_SWITCHOVER_GRACE {
+            baseline.lost = baseline.lost.max(facts.local.penalty);
         }
         // Lower the baseline after a lasting recovery, so that another loss counts as new. A brief one may be spurious:
         // a neighbour whose probe method changes counts as reachable at first.
-        let is_less = facts.local.penalty < arrival.lost;
-        arrival.healed_since = is_less.then(|| arrival.healed_since.unwrap_or(now));
-        if arrival
-            .healed_since
-            .is_some_and(|since| now - since >= RECOVERY_CONFIRM_TIME)
-        {
-            arrival.lost = facts.local.penalty;
+        let is_less = facts.local.penalty < baseline.lost;
+        baseline.healed_since = is_less.then(|| baseline.healed_since.unwrap_or(now));
+        let has_lasted = |at: Instant| now - at >= RECOVERY_CONFIRM_TIME;
+        if baseline.healed_since.is_some_and(has_lasted) {
+            baseline.lost = facts.local.penalty;
         }
-        self.baseline = Some(arrival);
-        arrival
+        self.baseline = Some(baseline);
+        baseline
     }
 
     /// Decides for a group that is split from the first group, so that packets for the peer's sessions are dropped
@@ -286,11 +284,8 @@ impl Placement {
     fn when_split(&mut self, facts: &PlacementFacts, now: Instant) -> NextAction {
         let is_able = facts.peer.is_none() || facts.peer_readiness >= PeerReadiness::CanForward;
         let is_able = is_able && facts.affinity == GroupAffinity::Split;
-        if !is_able
-            || self
-                .joined_at
-                .is_some_and(|at| now - at < JOIN_RETRY_INTERVAL)
-        {
+        let is_recent = |at: Instant| now - at < JOIN_RETRY_INTERVAL;
+        if !is_able || self.joined_at.is_some_and(is_recent) {
             return NextAction::Stranded;
         }
         self.joined_at = Some(now);
@@ -301,13 +296,13 @@ impl Placement {
     /// per loss: a node that becomes active with the loss does not offer it again.
     fn when_peer_unreachable(
         &mut self,
-        arrival: TakeoverBaseline,
+        baseline: TakeoverBaseline,
         facts: &PlacementFacts,
         now: Instant,
     ) -> NextAction {
         let local = facts.local;
         if facts.is_node_in_maintenance
-            || local.penalty <= arrival.lost
+            || local.penalty <= baseline.lost
             || !facts.peer_at_best.reaches_more_than(local)
         {
             self.surpassed_since = None;
@@ -324,7 +319,7 @@ impl Placement {
     /// Decides while the peer has better reachability than this node.
     fn when_peer_reaches_more(
         &mut self,
-        arrival: TakeoverBaseline,
+        baseline: TakeoverBaseline,
         has_more_links: bool,
         facts: &PlacementFacts,
         now: Instant,
@@ -340,22 +335,22 @@ impl Placement {
             (has_more_links || has_outage) && facts.peer_readiness >= PeerReadiness::CanForward;
         self.able_since = is_able.then(|| self.able_since.unwrap_or(now));
         let able_since = self.able_since;
-        let was_so_then = facts.local.penalty <= arrival.lost && facts.fault <= arrival.fault;
+        let is_old_loss = facts.local.penalty <= baseline.lost && facts.fault <= baseline.fault;
         // A node in maintenance still takes the role if only it has a certain link.
-        let for_now = facts.request == PlacementRequest::StayTemporarily && !has_more_links;
+        let is_temporary = facts.request == PlacementRequest::StayTemporarily && !has_more_links;
         // The operator's request did not account for links that have since returned on the peer.
         let links_down_there = facts.peer.map_or(0, |peer| peer.links_down);
-        let has_gained = has_more_links && links_down_there < arrival.peer_links_down;
-        let is_wanted_here = (arrival.was_requested && !has_gained) || for_now;
-        let doubt = if has_more_links {
+        let has_gained = has_more_links && links_down_there < baseline.peer_links_down;
+        let is_wanted_here = (baseline.was_requested && !has_gained) || is_temporary;
+        let confirm_time = if has_more_links {
             CARRIER_SETTLE_TIME
         } else {
             facts.detection_skew
         };
-        if was_so_then && is_wanted_here {
+        if is_old_loss && is_wanted_here {
             NextAction::StayByRequest
-        } else if (was_so_then && now - arrival.at < SWITCHOVER_REASON_DELAY)
-            || now - outweighed_since < doubt
+        } else if (is_old_loss && now - baseline.at < SWITCHOVER_REASON_DELAY)
+            || now - outweighed_since < confirm_time
         {
             NextAction::AwaitConfirmation
         } else if facts.peer_readiness >= PeerReadiness::InSync {
@@ -372,17 +367,17 @@ impl Placement {
     fn when_peer_has_priority(
         &mut self,
         (policy, hold_time): (FailbackPolicy, Duration),
-        arrival: TakeoverBaseline,
+        baseline: TakeoverBaseline,
         facts: &PlacementFacts,
         now: Instant,
     ) -> NextAction {
-        let is_whole = facts.peer_readiness == PeerReadiness::FullyReady && facts.peer_reaches_all;
-        self.ready_since = is_whole.then(|| self.ready_since.unwrap_or(now));
+        let is_ready = facts.peer_readiness == PeerReadiness::FullyReady && facts.peer_reaches_all;
+        self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
         let action = match policy {
             FailbackPolicy::Never => NextAction::StayByPolicy,
-            FailbackPolicy::Manual if is_whole => NextAction::AwaitOperator,
+            FailbackPolicy::Manual if is_ready => NextAction::AwaitOperator,
             FailbackPolicy::Manual => NextAction::AwaitReadiness,
-            _ if arrival.was_requested || facts.in_maintenance => NextAction::StayByRequest,
+            _ if baseline.was_requested || facts.in_maintenance => NextAction::StayByRequest,
             _ if facts.request == PlacementRequest::StayTemporarily => NextAction::StayByRequest,
             FailbackPolicy::Immediate
                 if facts.peer_readiness >= PeerReadiness::CanForward && facts.peer_reaches_all =>

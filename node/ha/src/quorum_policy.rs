@@ -91,7 +91,6 @@ pub struct ForceQuorumMachine {
     policy: QuorumLossPolicy,
     verdict: QuorumDecision,
     last_sample_at: Option<Instant>,
-    /// Since when there has been no quorum.
     no_quorum_since: Option<Instant>,
     /// Since when nothing has been received from the peer.
     silent_since: Option<Instant>,
@@ -129,14 +128,12 @@ impl ForceQuorumMachine {
         }
         self.verdict = verdict;
         if self.verdict == QuorumDecision::Forcing {
-            let due = self
-                .tried_at
-                .is_none_or(|tried| now - tried >= RETRY_INTERVAL);
+            let tried_at = self.tried_at;
+            let due = tried_at.is_none_or(|tried| now - tried >= RETRY_INTERVAL);
             if let Some(since) = self.silent_since.filter(|_| due) {
                 self.tried_at = Some(now);
-                actions.push(Action::ForceQuorum {
-                    silent_for: now - since,
-                });
+                let silent_for = now - since;
+                actions.push(Action::ForceQuorum { silent_for });
             }
         } else {
             self.tried_at = None;
@@ -144,21 +141,14 @@ impl ForceQuorumMachine {
         actions
     }
 
-    /// Updates since when the quorum has been lost, and since when the peer has been silent.
     fn update_timers(&mut self, facts: &QuorumFacts, now: Instant) {
-        self.no_quorum_since = if facts.quorum {
-            None
-        } else {
-            self.no_quorum_since.or(Some(now))
-        };
+        self.no_quorum_since = (!facts.quorum).then(|| self.no_quorum_since.unwrap_or(now));
         if !facts.links_up.is_empty() || !facts.adverts_on.is_empty() {
             self.silent_since = None;
             return;
         }
         let since = self.silent_since.unwrap_or(now);
-        let gap = self
-            .last_sample_at
-            .map_or(Duration::ZERO, |last| now - last);
+        let gap = now - self.last_sample_at.unwrap_or(now);
         self.silent_since = Some(if gap > STALL_THRESHOLD {
             self.exclude_stall(since, gap, now)
         } else {
@@ -166,7 +156,7 @@ impl ForceQuorumMachine {
         });
     }
 
-    /// Moves the start of the peer's silence forward, to exclude a local stall of length `asleep`.
+    /// Moves the start of the peer's silence forward, to exclude a local stall of length `gap`.
     fn exclude_stall(&self, since: Instant, gap: Duration, now: Instant) -> Instant {
         let moved = since + gap;
         let hold = match self.policy {
@@ -187,9 +177,8 @@ impl ForceQuorumMachine {
         let lacking = now - lacking_since;
         let mut reasons = Vec::new();
         if lacking < ELECTION_GRACE {
-            reasons.push(WaitReason::Election {
-                left: ELECTION_GRACE.saturating_sub(lacking),
-            });
+            let left = ELECTION_GRACE.saturating_sub(lacking);
+            reasons.push(WaitReason::Election { left });
         }
         let hold = match self.policy {
             QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze if !reasons.is_empty() => {
@@ -201,13 +190,10 @@ impl ForceQuorumMachine {
         let received = |name: &Name| WaitReason::PeerReachable { on: name.clone() };
         reasons.extend(facts.links_up.iter().map(received));
         reasons.extend(facts.adverts_on.iter().map(received));
-        let silent = self
-            .silent_since
-            .map_or(Duration::ZERO, |since| now - since);
+        let silent = now - self.silent_since.unwrap_or(now);
         if silent < hold {
-            reasons.push(WaitReason::Hold {
-                left: hold.saturating_sub(silent),
-            });
+            let left = hold.saturating_sub(silent);
+            reasons.push(WaitReason::Hold { left });
         }
         if !facts.tie_breakers.iter().any(|(_, answers)| *answers) {
             reasons.push(WaitReason::NoTieBreaker);

@@ -262,17 +262,10 @@ fn reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
         let (committed, running) = (facts.revision, facts.running);
         reasons.push(NotReadyReason::ConfigurationBehind { committed, running });
     }
-    for interface in &facts.interfaces_down {
-        reasons.push(NotReadyReason::InterfaceDown {
-            interface: interface.clone(),
-        });
-    }
-    reasons.extend(
-        facts
-            .unavailable
-            .iter()
-            .map(|it| NotReadyReason::Unavailable { what: it.clone() }),
-    );
+    let down = facts.interfaces_down.iter().cloned();
+    reasons.extend(down.map(|interface| NotReadyReason::InterfaceDown { interface }));
+    let unavailable = facts.unavailable.iter().cloned();
+    reasons.extend(unavailable.map(|what| NotReadyReason::Unavailable { what }));
     if !facts.is_peer_reachable {
         reasons.push(NotReadyReason::PeerSilent);
     }
@@ -307,10 +300,9 @@ fn reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
     }
     // The active node's table is ahead of the log by its newest sessions, so only a standby's is compared.
     if facts.active.is_none() && facts.committed != facts.installed {
-        let (agreed, programmed) = (facts.committed.sessions, facts.installed.sessions);
         reasons.push(NotReadyReason::TablesDiffer {
-            committed: agreed,
-            programmed,
+            committed: facts.committed.sessions,
+            programmed: facts.installed.sessions,
         });
     }
     reasons

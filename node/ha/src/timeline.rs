@@ -153,11 +153,7 @@ impl Timeline {
 
     /// Records that the first packet of `epoch` was forwarded at `at`.
     pub fn first_packet(&mut self, epoch: Epoch, at: Instant) {
-        match self
-            .failovers
-            .iter_mut()
-            .find(|takeover| takeover.epoch == epoch)
-        {
+        match self.failovers.iter_mut().find(|it| it.epoch == epoch) {
             Some(takeover) if at.saturating_since(takeover.decided) > FIRST_PACKET_TIMEOUT => {}
             // Each session processor reports its own first packet; keep the earliest.
             Some(takeover) => {

@@ -187,6 +187,28 @@ pub struct CheckFailure {
     pub alarm: Option<String>,
 }
 
+impl CheckFailure {
+    /// A failure that blocks a switchover, and raises the alarm that is named after the check.
+    fn new(check: Check, verdict: Verdict, found: &str, next_step: &str) -> Self {
+        Self {
+            check,
+            verdict,
+            found: found.to_owned(),
+            next_step: next_step.to_owned(),
+            allows_switchover: false,
+            alarm: None,
+        }
+    }
+
+    fn degraded(check: Check, found: &str, next_step: &str) -> Self {
+        Self::new(check, Verdict::Degraded, found, next_step)
+    }
+
+    fn unprotected(check: Check, found: &str, next_step: &str) -> Self {
+        Self::new(check, Verdict::Unprotected, found, next_step)
+    }
+}
+
 /// A configuration change that takes effect only after a restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RestartReason {
@@ -210,9 +232,7 @@ pub struct VerdictReport {
 impl VerdictReport {
     /// Whether the router or one of its nodes is in maintenance.
     pub fn is_maintenance(&self) -> bool {
-        self.failed
-            .iter()
-            .any(|failed| failed.check == Check::Maintenance)
+        self.failed.iter().any(|it| it.check == Check::Maintenance)
     }
 }
 
@@ -221,12 +241,8 @@ pub fn evaluate(facts: &PairFacts) -> VerdictReport {
     let mut failed = checks::run_all(facts);
     // The sort is stable, so failures of equal severity stay in the order in which a takeover depends on them.
     failed.sort_by_key(|check| core::cmp::Reverse(check.verdict));
-    VerdictReport {
-        verdict: failed
-            .first()
-            .map_or(Verdict::Protected, |worst| worst.verdict),
-        failed,
-    }
+    let verdict = failed.first().map_or(Verdict::Protected, |it| it.verdict);
+    VerdictReport { verdict, failed }
 }
 
 #[cfg(test)]

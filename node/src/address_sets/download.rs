@@ -112,7 +112,7 @@ async fn get(resolver: &Resolver, uri: &Uri) -> Result<Reply> {
     let connector = telemetry::tls_connector(&ca_file, None, "http/1.1").await;
     let name = ServerName::try_from(host.to_owned())?;
     let handshake = connector.map_err(anyhow::Error::msg)?.connect(name, stream);
-    exchange(patiently(handshake).await??, uri).await
+    exchange(with_idle_timeout(handshake).await??, uri).await
 }
 
 async fn exchange(
@@ -125,16 +125,14 @@ async fn exchange(
     let host = uri.host().unwrap_or_default();
     let port = uri.port().map(|it| format!(":{it}")).unwrap_or_default();
     let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+    let agent = concat!("tandem/", env!("CARGO_PKG_VERSION"));
     let request = Request::get(format!("{}{query}", uri.path()))
         .header(header::HOST, format!("{host}{port}"))
-        .header(
-            header::USER_AGENT,
-            concat!("tandem/", env!("CARGO_PKG_VERSION")),
-        )
+        .header(header::USER_AGENT, agent)
         .header(header::ACCEPT, "*/*")
         .header(header::ACCEPT_ENCODING, "identity")
         .body(Empty::<Bytes>::new())?;
-    let response = patiently(sender.send_request(request)).await??;
+    let response = with_idle_timeout(sender.send_request(request)).await??;
     let status = response.status();
     if let Some(location) = response.headers().get(header::LOCATION)
         && status.is_redirection()
@@ -154,7 +152,7 @@ async fn read_list(response: Response<Incoming>, host: &str) -> Result<Vec<Range
     ensure!(body.size_hint().lower() <= MAX_BYTES, ListError::TooLarge);
     let mut ranges = Vec::new();
     let mut parser = ListParser::new(|first, last| ranges.extend(address_ranges(first, last)));
-    while let Some(frame) = patiently(body.frame()).await? {
+    while let Some(frame) = with_idle_timeout(body.frame()).await? {
         if let Some(piece) = frame.context("the list is truncated")?.data_ref() {
             parser.feed(piece)?;
         }
@@ -166,7 +164,7 @@ async fn read_list(response: Response<Incoming>, host: &str) -> Result<Vec<Range
     Ok(ranges)
 }
 
-async fn patiently<T>(step: impl Future<Output = T>) -> Result<T> {
+async fn with_idle_timeout<T>(step: impl Future<Output = T>) -> Result<T> {
     let result = timeout(IDLE_TIMEOUT, step).await;
     result.map_err(|_| anyhow!("no data for {IDLE_TIMEOUT:?}"))
 }

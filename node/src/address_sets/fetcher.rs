@@ -64,7 +64,6 @@ impl FetcherThread {
     }
 }
 
-/// The body of the thread.
 fn run(
     punt: PuntHandle,
     state: watch::Receiver<State>,
@@ -77,11 +76,9 @@ fn run(
         .build()?;
     runtime.block_on(async {
         let (link, carry) = ClientLink::enter(punt).await?;
+        let servers = Vec::new();
         let fetcher = Fetcher {
-            resolver: Resolver {
-                link,
-                servers: Vec::new(),
-            },
+            resolver: Resolver { link, servers },
             state,
             owner,
             clock,
@@ -142,10 +139,8 @@ impl Fetcher {
                 }
             };
             let error = result.as_ref().err().map(|it| format!("{it:#}"));
-            let _stopping = self
-                .owner
-                .send(Message::Attempted(key.clone(), error))
-                .await;
+            let attempted = Message::Attempted(key.clone(), error);
+            let _stopping = self.owner.send(attempted).await;
             let pause = match (&result, &key) {
                 (Ok(pause), _) => *pause,
                 (Err(_), Key::List(_)) => retry.min(source.interval),
@@ -190,10 +185,8 @@ impl Fetcher {
 
     async fn record(&self, key: &Key, copy: SetCopy) -> Result<()> {
         let (reply, result) = oneshot::channel();
-        let _stopping = self
-            .owner
-            .send(Message::Fetched(key.clone(), copy, reply))
-            .await;
+        let fetched = Message::Fetched(key.clone(), copy, reply);
+        let _stopping = self.owner.send(fetched).await;
         result.await?.map_err(anyhow::Error::msg)
     }
 }

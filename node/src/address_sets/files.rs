@@ -99,10 +99,8 @@ impl Actor for Writer {
         if self.retry_at.map_or(is_stored, |at| now < at) {
             return;
         }
-        let (directory, mut done) = (
-            self.directory.clone(),
-            self.stored.take().unwrap_or_default(),
-        );
+        let directory = self.directory.clone();
+        let mut done = self.stored.take().unwrap_or_default();
         let write = move || (update(&directory, &state.copies, &mut done), done);
         let written = tokio::task::spawn_blocking(write).await;
         let (result, done) = written.unwrap_or_else(|error| (Err(error.into()), Stored::new()));

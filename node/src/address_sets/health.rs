@@ -114,12 +114,12 @@ mod tests {
         state.record(&host, copy("", 1, 2)).unwrap();
 
         state.peer = Some(Index::default());
-        state.compare(Instant::START);
+        state.update_differences(Instant::START);
         assert_eq!(kinds(&state, TRANSFER_TIME / 2), []);
         let differs = [("address-set-differs", Impact::Shared)];
         assert_eq!(kinds(&state, TRANSFER_TIME), differs);
         state.peer = Some(state.index());
-        state.compare(Instant::START + TRANSFER_TIME);
+        state.update_differences(Instant::START + TRANSFER_TIME);
         assert_eq!(kinds(&state, TRANSFER_TIME), []);
     }
 }

@@ -15,7 +15,6 @@ use types::{Instant, Name};
 /// The limit for the ranges of all copies together. A range takes 32 bytes.
 pub(super) const MAX_TOTAL_RANGES: usize = 4_000_000;
 
-/// Identifies a copy.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub(super) enum Key {
     /// The list of this set. It is not keyed by its URL, so that it outlasts a change of the URL.
@@ -191,8 +190,7 @@ impl State {
         }
     }
 
-    /// Updates `differences`.
-    pub(super) fn compare(&mut self, now: Instant) {
+    pub(super) fn update_differences(&mut self, now: Instant) {
         for key in self.sources.keys() {
             let own = self.copies.get(key).map(|it| it.checksum);
             let differs = |peer: &Index| peer.copies.get(key).map(|it| it.checksum) != own;

@@ -37,11 +37,8 @@ impl Handler<CommitConfigRequest> for Api {
             .await;
         record_commit(&span, reply.as_ref().ok());
         let reply = reply?;
-        count_commit(
-            &self.telemetry,
-            &reply.outcome,
-            self.view.clock.now() - started,
-        );
+        let took = self.view.clock.now() - started;
+        count_commit(&self.telemetry, &reply.outcome, took);
         if is_audited {
             call.audit(format!("({}, revision {})", reply.outcome, reply.revision));
         }

@@ -71,21 +71,12 @@ impl Handler<ClearNeighborsRequest> for Api {
         request: ClearNeighborsRequest,
         _: &CallContext,
     ) -> Result<ClearNeighborsReply, ApiError> {
-        let interface = request
-            .interface
-            .map(|it| arguments::interface(&self.view, &it))
-            .transpose()?;
-        let address = request
-            .address
-            .as_deref()
-            .map(arguments::unicast)
-            .transpose()?;
-        let cleared = self
-            .view
-            .data_plane
-            .neighbors()
-            .clear(interface, address)
-            .await;
+        let view = &self.view;
+        let interface = request.interface.map(|it| arguments::interface(view, &it));
+        let interface = interface.transpose()?;
+        let address = request.address.as_deref().map(arguments::unicast);
+        let address = address.transpose()?;
+        let cleared = view.data_plane.neighbors().clear(interface, address).await;
         let cleared = cleared.map_err(|_| ApiError::NotRunning { part: "data plane" })?;
         Ok(ClearNeighborsReply {
             cleared: cleared as u64,

@@ -1,4 +1,4 @@
-//! Converts Raft proposal errors to API errors.
+//! Builds API errors.
 
 use ops::ApiError;
 use raft::ProposeError;
@@ -16,4 +16,9 @@ pub(crate) fn api_error(error: &ProposeError) -> ApiError {
             reason: error.to_string(),
         },
     }
+}
+
+pub(super) fn needs_force(reason: &str) -> ApiError {
+    let reason = reason.to_owned();
+    ApiError::NeedsForce { reason }
 }

@@ -18,6 +18,8 @@ use crate::plan;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
 use crate::plan::routes::RoutingIntent;
+use crate::review::problem_lines;
+use crate::routing::next_hops::with_routes_of;
 use crate::status::NodeView;
 use crate::status::firewall::answer_firewall;
 use crate::status::trace::trace;
@@ -34,20 +36,15 @@ impl Handler<TraceRequest> for Api {
         }
         let flow = TracedFlow::try_from(&request).map_err(ApiError::invalid)?;
         // Rate limited, so that a script of traces cannot displace the record of a change.
-        self.audit_rate_limited(
-            &call.caller.to_string(),
-            &format!("Trace {}", flow.key),
-            None,
-        );
+        let what = format!("Trace {}", flow.key);
+        self.audit_rate_limited(&call.caller.to_string(), &what, None);
         if !has_candidate {
             return trace(&self.view, flow, None).await;
         }
         let view = self.view.clone();
         let compiled = tokio::task::spawn_blocking(move || {
-            compile(
-                &view,
-                &validate(&view, request.candidate.as_deref(), &request.edits)?,
-            )
+            let valid = validate(&view, request.candidate.as_deref(), &request.edits)?;
+            compile(&view, &valid)
         });
         let compiled = compiled
             .await
@@ -74,8 +71,8 @@ fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result
     let base = &running.record.text;
     let mut text = candidate.map_or_else(|| base.clone(), |it| config::secrets::restore(it, base));
     let invalid = |problems: Vec<config::Problem>| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        ApiError::refused(format!("the candidate is not valid:\n{}", list.join("\n")))
+        let list = problem_lines(&problems);
+        ApiError::refused(format!("the candidate is not valid:\n{list}"))
     };
     if !edits.is_empty() {
         text = apply_edits(config::parse(&text).map_err(invalid)?, edits)?;
@@ -105,28 +102,19 @@ pub(crate) fn compile(
     );
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
     let (now, intent) = (ctx.routing.cloned(), RoutingIntent::of(router, node));
-    let dependent = intent
-        .dependent
-        .iter()
-        .map(|&(route, is_tracked)| DependentRoute {
-            is_lost: is_tracked
-                && now
-                    .dependent
-                    .iter()
-                    .any(|it| it.is_lost && it.gateway == route.gateway),
-            ..route
-        });
-    let fib = routing::overlay(&plan.fib, &now.learnt, &dependent.collect::<Vec<_>>()).fib;
-    let next_hops = Arc::new(crate::routing::next_hops::with_routes_of(
-        &intent,
-        &now.routing.next_hops,
-    ));
-    Ok((
-        Arc::new(Topology::new(plan, &macs)),
-        Arc::new(Routing {
-            fib,
-            next_hops,
-            ..now.routing
-        }),
-    ))
+    let is_lost = |route: &DependentRoute| {
+        let mut running = now.dependent.iter();
+        running.any(|it| it.is_lost && it.gateway == route.gateway)
+    };
+    let dependent = intent.dependent.iter();
+    let dependent = dependent.map(|&(route, is_tracked)| DependentRoute {
+        is_lost: is_tracked && is_lost(&route),
+        ..route
+    });
+    let routing = Routing {
+        fib: routing::overlay(&plan.fib, &now.learnt, &dependent.collect::<Vec<_>>()).fib,
+        next_hops: Arc::new(with_routes_of(&intent, &now.routing.next_hops)),
+        ..now.routing
+    };
+    Ok((Arc::new(Topology::new(plan, &macs)), Arc::new(routing)))
 }

@@ -52,16 +52,11 @@ impl Node for Api {
                 Credentials::Password(user, password) => {
                     // Do not log an unknown user name: it may be a password typed into the wrong field.
                     let is_known = access.users.iter().any(|it| it.name.as_str() == user);
-                    let what = format!(
-                        "Login as {}",
-                        if is_known { &user } else { "an unknown user" }
-                    );
-                    let [authenticator, _] = &self.authenticators;
-                    (
-                        what,
-                        check_password(self, authenticator, Source::Account(uid), (user, password))
-                            .await,
-                    )
+                    let shown = if is_known { &user } else { "an unknown user" };
+                    let what = format!("Login as {shown}");
+                    let ([authenticator, _], source) = (&self.authenticators, Source::Account(uid));
+                    let checked = check_password(self, authenticator, source, (user, password));
+                    (what, checked.await)
                 }
             };
             admitted.inspect_err(|why| {
@@ -86,31 +81,23 @@ impl Node for Api {
 
     fn relay(&self, node: String, call: Relayed) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move {
-            if self
-                .view
-                .site
-                .peer()
-                .is_none_or(|peer| peer.name.as_str() != node)
-            {
-                return Err(refused(&format!(
-                    "router {} has no node '{node}'",
-                    self.view.site.router
-                )));
+            let site = &self.view.site;
+            if site.peer().is_none_or(|peer| peer.name.as_str() != node) {
+                let reason = format!("router {} has no node '{node}'", site.router);
+                return Err(ApiError::Refused { reason });
             }
-            self.peer
-                .call(Request::Relay(call), RELAY_TIMEOUT)
-                .await
-                .map_err(|failure| match failure {
-                    RpcFailure::TimedOut(_) | RpcFailure::Broken(_) => ApiError::OutcomeUnknown {
-                        reason: format!("node {node} did not answer the request ({failure})"),
-                    },
-                    RpcFailure::NotSent(_)
-                    | RpcFailure::Refused(_)
-                    | RpcFailure::Invalid(_)
-                    | RpcFailure::Unauthenticated(_) => refused(&format!(
-                        "node {node} is unreachable ({failure}); see 'tandem show ha'"
-                    )),
-                })
+            let reply = self.peer.call(Request::Relay(call), RELAY_TIMEOUT).await;
+            reply.map_err(|failure| match failure {
+                RpcFailure::TimedOut(_) | RpcFailure::Broken(_) => ApiError::OutcomeUnknown {
+                    reason: format!("node {node} did not answer the request ({failure})"),
+                },
+                RpcFailure::NotSent(_)
+                | RpcFailure::Refused(_)
+                | RpcFailure::Invalid(_)
+                | RpcFailure::Unauthenticated(_) => refused(&format!(
+                    "node {node} is unreachable ({failure}); see 'tandem show ha'"
+                )),
+            })
         })
     }
 
@@ -129,11 +116,8 @@ impl Handler<ShowEventsRequest> for Api {
         request: ShowEventsRequest,
         call: &CallContext,
     ) -> Result<EventsReply, ApiError> {
-        answer_events(
-            &self.view,
-            &request,
-            call.caller.may(Capability::ConfigRead),
-        )
+        let with_audit = call.caller.may(Capability::ConfigRead);
+        answer_events(&self.view, &request, with_audit)
     }
 }
 
@@ -146,11 +130,10 @@ pub(super) fn audit_rate_limited(
 ) {
     match ctx.records.check_rate_limit(kind, ctx.view.clock.now()) {
         Some(0) => ctx.audit(by, what, failure),
-        Some(skipped) => ctx.audit(
-            by,
-            &format!("{what} (after {skipped} others that are not recorded)"),
-            failure,
-        ),
+        Some(skipped) => {
+            let what = format!("{what} (after {skipped} others that are not recorded)");
+            ctx.audit(by, &what, failure);
+        }
         None => {}
     }
 }

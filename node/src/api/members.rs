@@ -32,9 +32,7 @@ impl Handler<InviteRequest> for Api {
                 ))
             })?;
         let invited = membership_with_quorum(self)?.invite(kind, ttl).await;
-        invited
-            .map(invitation_reply)
-            .map_err(|error| api_error(&error))
+        invited.map(invitation_reply).map_err(|it| api_error(&it))
     }
 }
 
@@ -56,9 +54,7 @@ impl Handler<ReplaceRequest> for Api {
             return Err(ApiError::NeedsForce { reason });
         }
         let invited = membership.replace(&name, ttl).await;
-        invited
-            .map(invitation_reply)
-            .map_err(|error| api_error(&error))
+        invited.map(invitation_reply).map_err(|it| api_error(&it))
     }
 }
 
@@ -69,7 +65,7 @@ impl Handler<RevokeRequest> for Api {
         _: &CallContext,
     ) -> Result<RevokedReply, ApiError> {
         let revoked = membership_with_quorum(self)?.revoke(&request.ids).await;
-        let revoked = revoked.map_err(|error| api_error(&error))?;
+        let revoked = revoked.map_err(|it| api_error(&it))?;
         Ok(RevokedReply {
             tokens: token_rows(&self.view, revoked),
             ..RevokedReply::default()
@@ -97,7 +93,7 @@ impl Handler<RemoveRequest> for Api {
             return Err(ApiError::NeedsForce { reason });
         }
         let removed = membership.remove(&name, &call.caller.to_string()).await;
-        let id = removed.map_err(|error| api_error(&error))?;
+        let id = removed.map_err(|it| api_error(&it))?;
         Ok(RemovedReply {
             name,
             id: u32::from(id.0),
@@ -110,7 +106,7 @@ impl Handler<RotateRequest> for Api {
     async fn handle(&self, _: RotateRequest, _: &CallContext) -> Result<RotatedReply, ApiError> {
         let membership = membership_admin(self)?;
         let renewed = membership.renew().await;
-        let validity = renewed.map_err(|error| api_error(&error))?;
+        let validity = renewed.map_err(|it| api_error(&it))?;
         Ok(RotatedReply {
             fingerprint: membership.certificate().fingerprint().to_string(),
             valid_until_unix_ms: validity.until * 1_000,
@@ -155,10 +151,8 @@ fn is_active(ctx: &NodeView, name: &str) -> bool {
     let Some(record) = state.members().by_name(name) else {
         return false;
     };
-    let mut peers = ctx
-        .roles
-        .iter()
-        .filter_map(|role| role.redundancy.status().peer);
+    let roles = ctx.roles.iter();
+    let mut peers = roles.filter_map(|role| role.redundancy.status().peer);
     state.roles().values().any(|role| role.node == record.id)
         || peers.any(|peer| peer.node == record.id && peer.state == PeerState::Active)
 }

@@ -40,10 +40,8 @@ impl Handler<QueryStatsRequest> for Api {
         let function = query.function.as_deref().map(str::parse).transpose();
         let function = function.map_err(ApiError::refused)?;
         let tiers = self.view.tiers();
-        let covering = tiers
-            .iter()
-            .find(|tier| tier.duration >= query.since)
-            .or(tiers.last());
+        let covering = tiers.iter().find(|tier| tier.duration >= query.since);
+        let covering = covering.or(tiers.last());
         let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
             return Err(refused(
                 "no history is kept: system metrics retention short is not enabled",
@@ -67,10 +65,7 @@ impl Handler<QueryStatsRequest> for Api {
             tier: covering.tier,
             sample_interval_s: finest.interval.as_secs(),
         };
-        let series = self
-            .records
-            .archive(move |archive| search.run(archive))
-            .await??;
+        let series = self.records.archive(move |it| search.run(it)).await??;
         Ok(StatsHistoryReply { series, ..reply })
     }
 }
@@ -101,20 +96,16 @@ impl Handler<ShowRetentionRequest> for Api {
             rows.collect()
         };
         let valid = self.view.valid();
-        let profiles = valid
-            .router(&self.view.site.router)
-            .into_iter()
-            .flat_map(|it| &it.monitoring.profiles);
+        let router = valid.router(&self.view.site.router);
+        let profiles = router.into_iter().flat_map(|it| &it.monitoring.profiles);
         let kept = profiles.flat_map(|profile| {
-            profile
-                .metrics
-                .iter()
-                .map(|(metric, description)| KeptMetric {
-                    profile: profile.name.to_string(),
-                    retention: profile.retention.as_str().to_owned(),
-                    metric: metric.id(),
-                    description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
-                })
+            let metrics = profile.metrics.iter();
+            metrics.map(|(metric, description)| KeptMetric {
+                profile: profile.name.to_string(),
+                retention: profile.retention.as_str().to_owned(),
+                metric: metric.id(),
+                description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
+            })
         });
         Ok(RetentionReply {
             kept: kept.collect(),
@@ -127,22 +118,13 @@ impl Handler<ShowRetentionRequest> for Api {
 
 impl HistorySearch {
     fn run(&self, archive: &Archive) -> Result<Vec<SeriesHistory>, ApiError> {
-        let HistoryQuery {
-            selection,
-            node: wanted,
-            ..
-        } = &self.query;
-        if let Some(node) = wanted
-            .as_ref()
-            .filter(|it| archive.stores().all(|(node, _)| node != *it))
-        {
+        let (selection, wanted) = (&self.query.selection, self.query.node.as_ref());
+        if let Some(node) = wanted.filter(|it| archive.stores().all(|(node, _)| node != *it)) {
             return Err(refused(&format!("no metrics are stored for node '{node}'")));
         }
         let (mut found, mut read) = (Vec::new(), 0);
-        for (node, store) in archive
-            .stores()
-            .filter(|(node, _)| wanted.as_ref().is_none_or(|it| it == node))
-        {
+        let stores = archive.stores();
+        for (node, store) in stores.filter(|(node, _)| wanted.is_none_or(|it| it == node)) {
             for series in store.series() {
                 let metric =
                     Metric::find(&series.metric).filter(|it| it.family == selection.family);
@@ -182,27 +164,20 @@ impl HistorySearch {
             from_unix_ms: unix_ms(gap.start),
             to_unix_ms: unix_ms(gap.end),
         };
+        // A gauge has no rate.
+        let function = self
+            .function
+            .filter(|it| is_counter || *it != Function::Rate);
+        let points = points.unwrap_or_default().0;
+        // Allow 3 s extra, because the peer's newest sample may still be in transit.
+        let gaps = history.gaps(self.time.clone(), self.sample_interval_s + 3);
         Some(SeriesHistory {
             metric: metric.display_name(),
             unit: format!("{}{}", metric.row.unit, if is_counter { "/s" } else { "" }),
             whole: Some(self.to_stat_point(&whole)),
-            // A gauge has no rate.
-            value: self
-                .function
-                .filter(|it| is_counter || *it != Function::Rate)
-                .and_then(|it| history.apply(it)),
-            points: points
-                .unwrap_or_default()
-                .0
-                .iter()
-                .map(|it| self.to_stat_point(it))
-                .collect(),
-            // Allow 3 s extra, because the peer's newest sample may still be in transit.
-            gaps: history
-                .gaps(self.time.clone(), self.sample_interval_s + 3)
-                .into_iter()
-                .map(gap)
-                .collect(),
+            value: function.and_then(|it| history.apply(it)),
+            points: points.iter().map(|it| self.to_stat_point(it)).collect(),
+            gaps: gaps.into_iter().map(gap).collect(),
             ..SeriesHistory::default()
         })
     }

@@ -72,24 +72,14 @@ impl WebPort for Api {
             if let Err(denied) =
                 check_password(self, authenticator, source, (user.clone(), password)).await
             {
-                let is_known = valid
-                    .authority()
-                    .access
-                    .users
-                    .iter()
-                    .any(|it| it.name.as_str() == user);
-                audit_rate_limited(
-                    self,
-                    RateClass::Unauthenticated,
-                    &format!("{} from {from}", if is_known { &user } else { "nobody" }),
-                    AUDIT_LOGIN,
-                    Some(&denied.to_string()),
-                );
+                let users = &valid.authority().access.users;
+                let is_known = users.iter().any(|it| it.name.as_str() == user);
+                let by = format!("{} from {from}", if is_known { &user } else { "nobody" });
+                let (class, why) = (RateClass::Unauthenticated, denied.to_string());
+                audit_rate_limited(self, class, &by, AUDIT_LOGIN, Some(&why));
                 // Neither the error message nor the timing reveals whether the user exists.
-                self.view
-                    .clock
-                    .wait_until(Some(started_at + FAILED_LOGIN_DELAY))
-                    .await;
+                let reply_at = started_at + FAILED_LOGIN_DELAY;
+                self.view.clock.wait_until(Some(reply_at)).await;
                 return Err(refused(
                     "wrong name or password, or too many failed attempts",
                 ));
@@ -139,35 +129,24 @@ impl WebPort for Api {
 
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move {
-            let answer = self
-                .peer
-                .call::<bytes::Bytes>(Request::Sessions(message.into()), PEER_TIMEOUT)
-                .await;
-            answer.map(Vec::from).map_err(|_| ApiError::NotRunning {
-                part: "other node's API",
-            })
+            let request = Request::Sessions(message.into());
+            let answer = self.peer.call::<bytes::Bytes>(request, PEER_TIMEOUT).await;
+            let part = "other node's API";
+            answer
+                .map(Vec::from)
+                .map_err(|_| ApiError::NotRunning { part })
         })
     }
 
     fn log(&self) -> BoxStream<'static, Vec<Entry>> {
         let start = (self.clone(), Cursor::default(), Arc::default());
         let next = async |(mut owned, mut cursor, seen): (Self, Cursor, Arc<JournalView>)| {
-            let picture = Arc::clone(
-                &owned
-                    .view
-                    .records
-                    .snapshot
-                    .wait_for(|board| {
-                        !Arc::ptr_eq(&board.view, &seen) && !board.view.events.is_empty()
-                    })
-                    .await
-                    .ok()?
-                    .view,
-            );
-            Some((
-                stream_entries(&owned.view, &picture, &mut cursor),
-                (owned, cursor, picture),
-            ))
+            let snapshot = &mut owned.view.records.snapshot;
+            let changed =
+                snapshot.wait_for(|it| !Arc::ptr_eq(&it.view, &seen) && !it.view.events.is_empty());
+            let journal = Arc::clone(&changed.await.ok()?.view);
+            let entries = stream_entries(&owned.view, &journal, &mut cursor);
+            Some((entries, (owned, cursor, journal)))
         };
         futures::stream::unfold(start, next).boxed()
     }
@@ -188,24 +167,15 @@ impl WebPort for Api {
         trace_recovery(&self.telemetry, attempt);
         // Unauthenticated attempts are counted but not audited.
         if let Some(by) = &attempt.by {
-            let replayed = attempt.outcome.map(|count| {
-                format!(
-                    " ({count} replayed{})",
-                    if attempt.has_moved {
-                        ", from the other node"
-                    } else {
-                        ""
-                    }
-                )
-            });
-            self.audit_rate_limited(
-                &format!("{by} from {}", attempt.address),
-                &format!(
-                    "{AUDIT_RECOVER_SESSION}{}",
-                    replayed.as_deref().unwrap_or_default()
-                ),
-                attempt.outcome.err(),
-            );
+            let what = match attempt.outcome {
+                Ok(count) if attempt.has_moved => {
+                    format!("{AUDIT_RECOVER_SESSION} ({count} replayed, from the other node)")
+                }
+                Ok(count) => format!("{AUDIT_RECOVER_SESSION} ({count} replayed)"),
+                Err(_) => AUDIT_RECOVER_SESSION.to_owned(),
+            };
+            let by = format!("{by} from {}", attempt.address);
+            self.audit_rate_limited(&by, &what, attempt.outcome.err());
         }
     }
 }
@@ -214,20 +184,13 @@ impl WebPort for Api {
 /// third voter must have replied after the last reply from `peer`.
 fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     let silence = |it: &MemberStatus| {
-        it.last_seen_ago
-            .into_iter()
-            .chain(it.acknowledged_ago)
-            .min()
+        let ages = [it.last_seen_ago, it.acknowledged_ago];
+        ages.into_iter().flatten().min()
     };
-    let gone = group
-        .member(peer)
-        .and_then(silence)
-        .unwrap_or(Duration::MAX);
-    let mut others = group
-        .members
-        .iter()
-        .filter(|it| it.id != own && it.role == MemberRole::Voter)
-        .peekable();
+    let gone = group.member(peer).and_then(silence);
+    let gone = gone.unwrap_or(Duration::MAX);
+    let is_other_voter = |it: &&MemberStatus| it.id != own && it.role == MemberRole::Voter;
+    let mut others = group.members.iter().filter(is_other_voter).peekable();
     let is_backed = others.peek().is_none()
         || others.any(|it| silence(it).is_some_and(|ago| ago + MAX_HEARTBEAT_SKEW < gone));
     group.health == Health::Ok && group.leader == Some(own) && is_backed

@@ -56,11 +56,8 @@ async fn save(args: &BackupArgs) -> Result<CommandOutput> {
         "a witness holds no configuration; run 'tandem backup' on a node"
     );
     let file = args.file.display();
-    let is_empty = args
-        .file
-        .metadata()
-        .ok()
-        .is_none_or(|it| it.is_file() && it.len() == 0);
+    let metadata = args.file.metadata().ok();
+    let is_empty = metadata.is_none_or(|it| it.is_file() && it.len() == 0);
     ensure!(
         is_empty || read(&args.file).is_ok(),
         "{file} exists and is not a valid backup; choose another name"
@@ -125,11 +122,8 @@ fn read_key_files(bootstrap: &Bootstrap) -> Result<Files> {
     }
     for entry in bootstrap.data_directory.read_dir()? {
         let entry = entry?;
-        if let Some(name) = entry
-            .file_name()
-            .to_str()
-            .filter(|it| is_api_certificate(it))
-        {
+        let name = entry.file_name();
+        if let Some(name) = name.to_str().filter(|it| is_api_certificate(it)) {
             content.insert(name.to_owned(), files::read(&entry.path())?);
         }
     }
@@ -139,15 +133,11 @@ fn read_key_files(bootstrap: &Bootstrap) -> Result<Files> {
 /// The node's copy of its configuration, and its revision if the node confirms that the copy is current.
 async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<u64>)> {
     let path = bootstrap.data_directory.join(copy::FILE_NAME);
+    let file = path.display();
     for _ in 0..COPY_ATTEMPTS {
         let shown = show_config(&bootstrap.api_socket).await;
-        let text =
-            cli::read_regular_file(&path, types::MAX_CONFIGURATION_BYTES).with_context(|| {
-                format!(
-                    "cannot read {}, which the node writes when it runs",
-                    path.display()
-                )
-            })?;
+        let text = cli::read_regular_file(&path, types::MAX_CONFIGURATION_BYTES)
+            .with_context(|| format!("cannot read {file}, which the node writes when it runs"))?;
         match shown {
             None => return Ok((text, None)),
             Some((shown, revision)) if shown == config::secrets::hide(&text) => {
@@ -157,8 +147,7 @@ async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<
         }
     }
     bail!(
-        "{} is not the running configuration; check the free disk space, or back up the other node",
-        path.display()
+        "{file} is not the running configuration; check the free disk space, or back up the other node"
     )
 }
 
@@ -172,8 +161,6 @@ async fn show_config(socket: &Path) -> Option<(String, u64)> {
         .await
         .ok()?;
     let reply: Value = serde_json::from_str(&page.out).ok()?;
-    Some((
-        reply.get("text")?.as_str()?.to_owned(),
-        reply.get("revision")?.as_u64()?,
-    ))
+    let text = reply.get("text")?.as_str()?.to_owned();
+    Some((text, reply.get("revision")?.as_u64()?))
 }

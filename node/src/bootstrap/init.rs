@@ -14,9 +14,8 @@ use types::{MemberKind, MembershipVersion, NodeId};
 use super::node_toml::NodeToml;
 use super::{CommandOutput, MemberPaths, check_addresses, setup_warnings};
 use crate::plan;
-use crate::review::review;
+use crate::review::{problem_lines, review};
 
-/// The ID of a new cluster's first member.
 const FIRST_MEMBER_ID: NodeId = NodeId(1);
 
 pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
@@ -40,8 +39,8 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
             kind: MemberKind::Node,
             addresses: machine.addresses.clone(),
         }],
-        edition: MembershipVersion::default(),
-        pace: TimerSettings::default(),
+        membership_version: MembershipVersion::default(),
+        timers: TimerSettings::default(),
     }
     .render_checked()?;
     let authority = Authority::generate(subject.cluster.clone(), now)?;
@@ -49,19 +48,16 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     files::create(&paths.node_toml, &text, files::Readers::Everybody)?;
     let fingerprint = authority.certificate().fingerprint().to_string();
     let file = paths.node_toml.display().to_string();
+    let warning_lines: String = warnings.iter().flat_map(|it| [it, "\n"]).collect();
     Ok(CommandOutput {
         text: format!(
             "Cluster {} is created, and this machine is its node {}.\nAuthority: {fingerprint}\nWritten: {file} \
              and {}\nNext: tandem node --config {file}\nThen, for each other machine: tandem cluster token\n\
-             For the web page: tandem create-admin\n{}{}",
+             For the web page: tandem create-admin\n{}{warning_lines}",
             subject.cluster,
             subject.member,
             paths.identity_dir.display(),
             setup_warnings(machine),
-            warnings
-                .iter()
-                .flat_map(|it| [it, "\n"])
-                .collect::<String>(),
         ),
         object: json!({
             "cluster": subject.cluster.as_str(),
@@ -103,8 +99,8 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String
     let file = std::fs::canonicalize(path).with_context(unreadable)?;
     let text = configuration_text(&file).with_context(unreadable)?;
     let invalid = |problems: Vec<config::Problem>| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        anyhow::anyhow!("{} is not valid:\n{}", path.display(), list.join("\n"))
+        let list = problem_lines(&problems);
+        anyhow::anyhow!("{} is not valid:\n{list}", path.display())
     };
     let valid = config::check(&text).map_err(invalid)?;
     plan::locate(&valid, &args.router, &args.node).with_context(|| {

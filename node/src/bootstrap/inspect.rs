@@ -10,7 +10,6 @@ use raft::StartError;
 use super::heartbeat_key;
 use crate::plan;
 
-/// The node.toml setting that names the heartbeat key file.
 const HEARTBEAT_KEY_SETTING: &str = "heartbeat-key-file";
 
 /// Returns the certificate and key problems that would prevent a member from starting. An unreadable file is only a
@@ -38,12 +37,8 @@ pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
     {
         let next = "copy it from the other node";
         let reason = format!("{error:#}");
-        problems.push(problem(
-            Severity::Error,
-            HEARTBEAT_KEY_SETTING,
-            reason,
-            next,
-        ));
+        let invalid = problem(Severity::Error, HEARTBEAT_KEY_SETTING, reason, next);
+        problems.push(invalid);
     }
     problems.extend(world_readable_keys(bootstrap));
     problems
@@ -61,14 +56,10 @@ pub(crate) fn world_readable_keys(bootstrap: &Bootstrap) -> impl Iterator<Item =
         let is_open = mode(&path)? & 0o007 != 0 && folders.all(lets_pass);
         let reason =
             "every user of this machine can read it and impersonate this member".to_owned();
+        let next = format!("chmod o= {}", path.display());
         is_open.then(|| Problem {
             value: Some(path.display().to_string()),
-            ..problem(
-                Severity::Warning,
-                key,
-                reason,
-                &format!("chmod o= {}", path.display()),
-            )
+            ..problem(Severity::Warning, key, reason, &next)
         })
     })
 }
@@ -86,14 +77,10 @@ fn problem(severity: Severity, path: &str, reason: String, next_step: &str) -> P
 
 fn unreadable_file_problem(key: &str, path: &Path, error: &std::io::Error) -> Problem {
     let next = "check that the file exists, and run this command as the user that runs the member";
+    let reason = format!("it cannot be read: {error}");
     Problem {
         value: Some(path.display().to_string()),
-        ..problem(
-            Severity::Warning,
-            key,
-            format!("it cannot be read: {error}"),
-            next,
-        )
+        ..problem(Severity::Warning, key, reason, next)
     }
 }
 
@@ -104,12 +91,8 @@ fn invalid_identity_problem(error: StartError) -> Problem {
         return Problem { value, ..fault };
     }
     let reason = format!("{:#}", anyhow::Error::from(error));
-    problem(
-        Severity::Error,
-        "tls",
-        reason,
-        "restore the file from a backup",
-    )
+    let next = "restore the file from a backup";
+    problem(Severity::Error, "tls", reason, next)
 }
 
 /// The certificate and key files, each with the name of its setting in node.toml.
@@ -131,8 +114,8 @@ fn configured_files(security: &Security) -> Vec<(&'static str, &Path)> {
         ("tls.authority-key", authority_key.as_ref()),
         (HEARTBEAT_KEY_SETTING, heartbeat_key_file.as_ref()),
     ];
-    let named = files.into_iter();
-    named
+    files
+        .into_iter()
         .filter_map(|(key, path)| Some((key, path?.as_path())))
         .collect()
 }

@@ -53,10 +53,8 @@ fn check_arguments(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()
         (MemberKind::Node, false) | (MemberKind::Witness, true) => {}
     }
     check_addresses(machine)?;
-    machine
-        .addresses
-        .iter()
-        .try_for_each(|own| check_can_listen(*own))
+    let mut addresses = machine.addresses.iter();
+    addresses.try_for_each(|own| check_can_listen(*own))
 }
 
 /// Checks that this machine can listen on `own`. Otherwise the cluster would wait for a member that cannot start.
@@ -125,8 +123,8 @@ fn write_member_files(
         configuration: None,
         ha_links: &machine.ha_links,
         members: &joined.members,
-        edition: joined.membership_version,
-        pace: joined.timers,
+        membership_version: joined.membership_version,
+        timers: joined.timers,
     }
     .render_checked()?;
     files::create(&paths.node_toml, &text, files::Readers::Everybody)?;

@@ -11,6 +11,8 @@ use raft::{Member, TimerSettings};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Table, value};
 use types::{MemberKind, MembershipVersion};
 
+use crate::review::problem_lines;
+
 /// Marks the start of the member list in node.toml, which the running member keeps up to date.
 pub(super) const MEMBERS_BEGIN: &str =
     "# members begin: kept as the cluster has agreed, do not edit\n";
@@ -26,8 +28,8 @@ pub(super) struct NodeToml<'a> {
     pub(super) configuration: Option<&'a Path>,
     pub(super) ha_links: &'a [HaLinkArg],
     pub(super) members: &'a [Member],
-    pub(super) edition: MembershipVersion,
-    pub(super) pace: TimerSettings,
+    pub(super) membership_version: MembershipVersion,
+    pub(super) timers: TimerSettings,
 }
 
 impl NodeToml<'_> {
@@ -45,17 +47,12 @@ impl NodeToml<'_> {
             ("router", self.router),
             ("node", self.member),
         ]);
-        root.insert(
-            "data-directory",
-            value(self.data_directory.display().to_string()),
-        );
-        root.extend(
-            self.configuration
-                .map(|path| ("configuration", path.display().to_string())),
-        );
+        let text = |path: &Path| path.display().to_string();
+        root.insert("data-directory", value(text(self.data_directory)));
+        root.extend(self.configuration.map(|path| ("configuration", text(path))));
         for (key, ms) in [
-            ("rtt-ms", self.pace.rtt_ms),
-            ("election-timeout-ms", self.pace.election_timeout_ms),
+            ("rtt-ms", self.timers.rtt_ms),
+            ("election-timeout-ms", self.timers.election_timeout_ms),
         ] {
             if ms != 0 {
                 root.insert(key, value(i64::from(ms)));
@@ -75,10 +72,8 @@ impl NodeToml<'_> {
             let links: ArrayOfTables = self.ha_links.iter().map(link_table).collect();
             root.insert("ha-link", links.into());
         }
-        let (settings, members) = (
-            DocumentMut::from(root),
-            render_members(self.members, self.edition),
-        );
+        let settings = DocumentMut::from(root);
+        let members = render_members(self.members, self.membership_version);
         format!("# Made by `tandem cluster`.\n{settings}\n{members}")
     }
 }
@@ -107,21 +102,19 @@ fn member_table(member: &Member) -> Table {
 pub(super) fn render_members(members: &[Member], membership_version: MembershipVersion) -> String {
     let mut document = DocumentMut::new();
     if membership_version.is_committed() {
-        document.insert(
-            "membership",
-            Table::from_iter([("edition", membership_version.to_string())]).into(),
-        );
+        let table = Table::from_iter([("edition", membership_version.to_string())]);
+        document.insert("membership", table.into());
     }
     let tables: ArrayOfTables = members.iter().map(member_table).collect();
     document.insert("member", tables.into());
     format!("{MEMBERS_BEGIN}{document}\n{MEMBERS_END}")
 }
 
-/// Checks that `render` is a valid node.toml.
+/// Checks that `text` is a valid node.toml.
 pub(super) fn check(text: &str) -> anyhow::Result<()> {
     if let Err(problems) = bootstrap::read(text) {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        bail!("node.toml would not be valid:\n{}", list.join("\n"));
+        let list = problem_lines(&problems);
+        bail!("node.toml would not be valid:\n{list}");
     }
     Ok(())
 }
@@ -130,8 +123,8 @@ pub(crate) fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
     let text = cli::read_regular_file(file, MAX_BOOTSTRAP_BYTES)
         .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
     let bootstrap = bootstrap::read(&text).map_err(|problems| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        anyhow::anyhow!("{} is not valid:\n{}", file.display(), list.join("\n"))
+        let list = problem_lines(&problems);
+        anyhow::anyhow!("{} is not valid:\n{list}", file.display())
     })?;
     let directory = file.parent().unwrap_or(Path::new("."));
     Ok(bootstrap.rooted_in(directory))
@@ -170,8 +163,8 @@ pub(super) mod tests {
             configuration: (kind == MemberKind::Node).then_some(Path::new("a \"b\".conf")),
             ha_links: &links,
             members,
-            edition: EDITION,
-            pace: TimerSettings {
+            membership_version: EDITION,
+            timers: TimerSettings {
                 rtt_ms: 40,
                 election_timeout_ms: 600,
             },
@@ -209,8 +202,8 @@ pub(super) mod tests {
             configuration: None,
             ha_links: &[],
             members: &[member(1, "a", MemberKind::Node)],
-            edition: types::MembershipVersion::default(),
-            pace: TimerSettings::default(),
+            membership_version: types::MembershipVersion::default(),
+            timers: TimerSettings::default(),
         }
         .render_checked()
         .unwrap_err();

@@ -92,7 +92,7 @@ impl RemovalWatch {
     }
 }
 
-/// Saves each stored revision and candidate to a file in `folder`, and returns their number. Some may have been
+/// Saves each stored revision and candidate to a file in `directory`, and returns their number. Some may have been
 /// committed while this member was isolated, and exist nowhere else.
 fn save_configurations(directory: &Path, known: &ControlState) -> Result<usize, files::FileError> {
     let history = known.history().iter();
@@ -124,11 +124,8 @@ pub(crate) fn check_not_removed(data_directory: &Path) -> Result<(), Removed> {
 
 fn write_removal_marker(data_directory: &Path, reason: &str) -> Result<(), files::FileError> {
     let text = format!("{reason}\n");
-    files::replace(
-        &data_directory.join(REMOVAL_MARKER),
-        &text,
-        files::Readers::Everybody,
-    )
+    let path = data_directory.join(REMOVAL_MARKER);
+    files::replace(&path, &text, files::Readers::Everybody)
 }
 
 fn removal_message(name: &str, cluster: &str, how: &RemovalNotice) -> String {

@@ -21,6 +21,7 @@ use types::MembershipVersion;
 
 use super::backup::{CA, CA_KEY, CERTIFICATE, CONFIGURATION, HEARTBEAT_KEY, KEY, NODE_TOML};
 use super::{CommandOutput, IDENTITY_DIR, backup, node_toml, report};
+use crate::review::problem_lines;
 
 /// The arguments of `tandem restore`.
 #[derive(Debug, Args)]
@@ -52,17 +53,12 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     config::load(get(&content, CONFIGURATION)?)
         .map_err(|problems| invalid("configuration", &problems))?;
     let members = crate::plan::cluster::compile(&saved).members;
-    let member = members
-        .iter()
-        .find(|it| it.name.as_str() == args.node)
-        .with_context(|| {
-            let names: Vec<_> = members.iter().map(|it| it.name.as_str()).collect();
-            format!(
-                "the backup has no member {:?}; its members are {}",
-                args.node,
-                names.join(", ")
-            )
-        })?;
+    let member = members.iter().find(|it| it.name.as_str() == args.node);
+    let member = member.with_context(|| {
+        let names: Vec<_> = members.iter().map(|it| it.name.as_str()).collect();
+        let (node, names) = (&args.node, names.join(", "));
+        format!("the backup has no member {node:?}; its members are {names}")
+    })?;
     adapt_files(&mut content, &saved, member)?;
     let data_directory = std::path::absolute(&args.data_directory)?;
     let settings = settings(&content, &saved, member, &data_directory)?;
@@ -90,11 +86,8 @@ fn get<'a>(content: &'a Files, name: &str) -> Result<&'a str> {
 }
 
 fn invalid(what: &str, problems: &[config::Problem]) -> anyhow::Error {
-    let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-    anyhow!(
-        "this build cannot use the backup's {what}:\n{}",
-        list.join("\n")
-    )
+    let list = problem_lines(problems);
+    anyhow!("this build cannot use the backup's {what}:\n{list}")
 }
 
 /// Gives `member` its certificate, and drops the files that it must not have.
@@ -123,14 +116,9 @@ fn issue_certificate(content: &Files, saved: &Bootstrap, member: &Member) -> Res
         cluster: Label::new(saved.cluster.as_str())?,
         member: Label::new(member.name.as_str())?,
     };
-    let ca = Certificate::all_from_pem(get(content, CA)?.as_bytes())?
-        .into_iter()
-        .next();
-    let authority = Authority::from_pem(
-        subject.cluster.clone(),
-        ca.context("the backup has no CA certificate")?,
-        get(content, CA_KEY)?,
-    )?;
+    let mut chain = Certificate::all_from_pem(get(content, CA)?.as_bytes())?.into_iter();
+    let ca = chain.next().context("the backup has no CA certificate")?;
+    let authority = Authority::from_pem(subject.cluster.clone(), ca, get(content, CA_KEY)?)?;
     let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
     let request = key.request(&subject)?;
     let certificate = authority.sign(
@@ -160,20 +148,12 @@ fn settings(
         table.remove(key);
     }
     table.insert("node".into(), member.name.as_str().into());
-    table.insert(
-        "data-directory".into(),
-        data_directory
-            .to_str()
-            .context("--data-directory is not UTF-8")?
-            .into(),
-    );
+    let data = data_directory.to_str();
+    let data = data.context("--data-directory is not UTF-8")?;
+    table.insert("data-directory".into(), data.into());
     let path = |(key, name): (&str, &str)| {
-        content.contains_key(name).then(|| {
-            (
-                key.to_owned(),
-                Value::from(format!("{IDENTITY_DIR}/{name}")),
-            )
-        })
+        let path = Value::from(format!("{IDENTITY_DIR}/{name}"));
+        content.contains_key(name).then(|| (key.to_owned(), path))
     };
     table.extend(path(("heartbeat-key-file", HEARTBEAT_KEY)));
     if content.contains_key(CA) {
@@ -185,10 +165,8 @@ fn settings(
             ("key", KEY),
             ("authority-key", CA_KEY),
         ];
-        table.insert(
-            "tls".into(),
-            Value::Table(tls.into_iter().filter_map(path).collect()),
-        );
+        let tls = tls.into_iter().filter_map(path).collect();
+        table.insert("tls".into(), Value::Table(tls));
     }
     if member.kind == MemberKind::Witness {
         table.remove("ha-link");

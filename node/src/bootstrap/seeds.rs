@@ -78,7 +78,7 @@ impl Actor for MemberListWriter {
 #[derive(Default)]
 struct FileState {
     members: Vec<Member>,
-    edition: MembershipVersion,
+    version: MembershipVersion,
     has_failed: bool,
 }
 
@@ -86,13 +86,13 @@ impl FileState {
     /// Writes the member list if it changed or the last write failed. Also writes it if a newer cluster generation has
     /// started, which must survive a loss of the store, or if the file's membership version is ahead of the current one
     /// and would hide committed changes.
-    fn update(&mut self, file: &Path, members: Vec<Member>, edition: MembershipVersion) {
-        let is_later = edition.generation > self.edition.generation;
-        let is_known = members == self.members && edition >= self.edition && !is_later;
+    fn update(&mut self, file: &Path, members: Vec<Member>, version: MembershipVersion) {
+        let is_later = version.generation > self.version.generation;
+        let is_known = members == self.members && version >= self.version && !is_later;
         if is_known && !self.has_failed {
             return;
         }
-        let kept = write_member_list(file, &members, edition);
+        let kept = write_member_list(file, &members, version);
         match &kept {
             Ok(WriteOutcome::Written) => tracing::info!(
                 file = %file.display(),
@@ -110,16 +110,14 @@ impl FileState {
         }
         *self = Self {
             members,
-            edition,
+            version,
             has_failed: kept.is_err(),
         };
     }
 }
 
-/// The result of updating the file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum WriteOutcome {
-    /// The file was rewritten.
     Written,
     /// The file was already up to date, or has no markers and is maintained by the operator.
     Unchanged,
@@ -128,29 +126,22 @@ enum WriteOutcome {
 fn write_member_list(
     file: &Path,
     members: &[Member],
-    membership_version: MembershipVersion,
+    version: MembershipVersion,
 ) -> anyhow::Result<WriteOutcome> {
     let old = files::read(file)?;
-    let Some(new) = with_members(&old, members, membership_version) else {
+    let Some(new) = with_members(&old, members, version).filter(|new| *new != old) else {
         return Ok(WriteOutcome::Unchanged);
     };
-    if new == old {
-        return Ok(WriteOutcome::Unchanged);
-    }
     node_toml::check(&new).context("correct the file manually")?;
     files::replace(file, &new, files::Readers::Everybody)?;
     Ok(WriteOutcome::Written)
 }
 
 /// Returns `text` with the section between the markers replaced by `members`, or `None` if it has no markers.
-fn with_members(
-    text: &str,
-    members: &[Member],
-    membership_version: MembershipVersion,
-) -> Option<String> {
+fn with_members(text: &str, members: &[Member], version: MembershipVersion) -> Option<String> {
     let (before, rest) = text.split_once(MEMBERS_BEGIN)?;
     let (_, after) = rest.split_once(MEMBERS_END)?;
-    let between = node_toml::render_members(members, membership_version);
+    let between = node_toml::render_members(members, version);
     Some(format!("{before}{between}{after}"))
 }
 

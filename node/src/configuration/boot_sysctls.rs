@@ -10,7 +10,6 @@ use runtime::files::Readers;
 use runtime::watch;
 
 use super::running::{RunningConfig, copy};
-use crate::plan;
 use crate::process::site::NodeIdentity;
 
 const HEADER: &str = "# Closes Tandem's ports to this machine's IP stack. The node rewrites this file after a commit.\n";
@@ -27,7 +26,7 @@ pub(crate) fn writer(
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor {
     let render = move |running: &RunningConfig| {
-        let located = plan::locate(&running.committed, &site.router, &site.node);
+        let located = site.locate(&running.committed);
         let devices = located.into_iter().flat_map(|(_, node)| ports(node));
         let lines = devices.filter(|it| is_literal(it)).flat_map(lines);
         lines.fold(HEADER.to_owned(), |text, line| text + &line + "\n")

@@ -15,7 +15,6 @@ use super::deadline::{Deadline, previous};
 use super::running::RunningConfig;
 use crate::process::inputs::{InputChanged, Inputs};
 
-/// Delay between attempts to propose the rollback.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Proposes a rollback when a commit's confirmation deadline passes.

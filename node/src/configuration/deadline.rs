@@ -49,7 +49,6 @@ fn open(state: &ControlState) -> Option<((Revision, u64), Duration)> {
 
 /// The configuration that a rollback of the newest commit returns to.
 pub(super) fn previous(state: &ControlState) -> Option<&ConfigRecord> {
-    state
-        .history()
-        .get(Revision(state.revision().0.checked_sub(1)?))
+    let revision = Revision(state.revision().0.checked_sub(1)?);
+    state.history().get(revision)
 }

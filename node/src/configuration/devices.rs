@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns one error for each interface of this node that would be out of service under `configuration`.
 pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<DeviceError> {
-    let Ok((_, node)) = plan::locate(configuration, &site.router, &site.node) else {
+    let Ok((_, node)) = site.locate(configuration) else {
         return Vec::new();
     };
     let grouping = GroupAssignment::default();
@@ -40,10 +40,8 @@ pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<D
 }
 
 fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
-    let owner = node
-        .device_interfaces
-        .iter()
-        .find(|it| it.interface_name == interface.device);
+    let mut devices = node.device_interfaces.iter();
+    let owner = devices.find(|it| it.interface_name == interface.device);
     let Some(device) = owner.and_then(|it| it.host_device.clone()) else {
         return forwarding::check_device(&interface).err();
     };
@@ -147,7 +145,7 @@ impl DeviceWatcher {
         let (site, grouping) = (self.site.clone(), self.grouping.clone());
         // Device and socket system calls may block.
         let update = tokio::task::spawn_blocking(move || {
-            if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
+            if let Ok((router, node)) = site.locate(&running.valid) {
                 let found = data_plane.interfaces().devices();
                 for (role, group) in roles.iter().zip(grouping.updated(router, node).groups()) {
                     match plan::redundancy::settings((router, node), group, &found) {

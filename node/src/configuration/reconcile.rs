@@ -17,13 +17,12 @@ use types::{Instant, NodeId, Revision};
 
 use super::cache::ConfigCache;
 use super::deadline::{Deadline, previous};
-use super::running;
-use super::running::RunningConfig;
+use super::running::{self, RunningConfig};
 use crate::plan;
 use crate::plan::firewall::Fetched;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
-use crate::process::site::NodeIdentity;
+use crate::process::site::{NodeIdentity, network_interfaces};
 use crate::roles::Roles;
 
 /// Polling interval while this node catches up with the control group. Catching up may finish without a state change,
@@ -33,11 +32,9 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before retrying a configuration that failed to apply, since a missing device may still appear.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A committed revision that failed to apply on this node.
 struct ApplyFailure {
     revision: Revision,
     why: String,
-    /// When to retry.
     retry_at: Instant,
 }
 
@@ -73,7 +70,6 @@ pub(crate) struct Progress {
     wake_at: Option<Instant>,
 }
 
-/// A message to the [`Reconciler`].
 pub(crate) enum Input {
     /// The committed state, a DHCP client's lease or a fetched address-set has changed.
     Changed,
@@ -120,9 +116,8 @@ impl Actor for Reconciler {
         let (state, has_caught_up) = (self.committed.get_and_update(), self.progress.has_caught_up);
         let resume = || Deadline::resume(&state, self.clock.unix_millis(), now);
         let confirmation = self.progress.confirmation.get_or_insert_with(resume);
-        let ends_at = confirmation
-            .follow(&state, now)
-            .filter(|_| previous(&state).is_some());
+        let ends_at = confirmation.follow(&state, now);
+        let ends_at = ends_at.filter(|_| previous(&state).is_some());
         let is_overdue = ends_at.is_some_and(|at| at <= now);
         self.reconcile(&state, cluster_generation, has_caught_up, is_overdue)
             .await;
@@ -165,9 +160,8 @@ impl Reconciler {
             if is_new {
                 // Blocks granted in a discarded cluster generation may belong to the peer. Existing sessions that use
                 // them continue.
-                self.data_plane
-                    .nat_ports()
-                    .revoke(address, &not_granted(&granted));
+                let revoked = not_granted(&granted);
+                self.data_plane.nat_ports().revoke(address, &revoked);
             }
         }
         if is_new {
@@ -193,11 +187,9 @@ impl Reconciler {
             return;
         }
         let (revision, now) = (state.revision(), self.clock.now());
-        let before = self
-            .progress
-            .apply_failure
-            .take_if(|before| before.revision != revision || before.retry_at <= now);
-        if self.progress.apply_failure.is_some() {
+        let failure = &mut self.progress.apply_failure;
+        let before = failure.take_if(|it| it.revision != revision || it.retry_at <= now);
+        if failure.is_some() {
             return;
         }
         let (state, cache) = (Arc::clone(state), self.cache.clone());
@@ -250,7 +242,7 @@ impl Reconciler {
             Arc::new(next.committed.with_leases(&self.site.router, &next.leases))
         };
         let revision = next.revision;
-        let (router, node) = plan::locate(&next.valid, &self.site.router, &self.site.node)?;
+        let (router, node) = self.site.locate(&next.valid)?;
         let (plan, unresolved) = plan::forwarding::compile(
             (self.process, &self.grouping.updated(router, node)),
             (next.valid.authority(), &next.fetched),
@@ -285,14 +277,10 @@ pub(crate) fn translated_addresses(
     running: &RunningConfig,
     site: &NodeIdentity,
 ) -> BTreeSet<IpAddr> {
-    let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+    let Ok((router, node)) = site.locate(&running.valid) else {
         return BTreeSet::new();
     };
-    let interfaces = node
-        .device_interfaces
-        .iter()
-        .flat_map(|device| &device.network_interfaces);
-    interfaces
+    network_interfaces(node)
         .filter(|interface| interface.source_nat)
         .flat_map(|interface| &interface.addresses)
         .map(|address| address.interface.ip)

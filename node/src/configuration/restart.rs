@@ -17,11 +17,8 @@ pub(crate) fn needed(
 ) -> Option<RestartReason> {
     let running = &started_with.router(&site.router)?.redundancy_groups;
     let wanted = &next.router(&site.router)?.redundancy_groups;
-    if running
-        .iter()
-        .map(|it| &it.name)
-        .eq(wanted.iter().map(|it| &it.name))
-    {
+    let names = running.iter().map(|it| &it.name);
+    if names.eq(wanted.iter().map(|it| &it.name)) {
         None
     } else if running.is_empty() {
         Some(RestartReason::Addresses)

@@ -39,7 +39,6 @@ const LOG_STABLE_PERIOD: Duration = Duration::from_millis(200);
 /// A committed and validated configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct RunningConfig {
-    /// The configuration's revision number.
     pub(crate) revision: Revision,
     /// The committed text, with its author and time.
     pub(crate) record: Arc<ConfigRecord>,
@@ -51,7 +50,6 @@ pub(crate) struct RunningConfig {
     pub(crate) reverted: Option<Revision>,
     /// The validated form of `record`.
     pub(crate) committed: Arc<Valid>,
-    /// The leases of the DHCP clients.
     pub(crate) leases: dhcp::Leases,
     /// The addresses from the host names and URLs of address-sets.
     pub(crate) fetched: Arc<Fetched>,
@@ -62,16 +60,12 @@ pub(crate) struct RunningConfig {
 /// Why there is no configuration to run.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConfigurationError {
-    /// The initial configuration file cannot be read.
     #[error("cannot read the first configuration {path}")]
     Unreadable {
-        /// The path of the configuration file.
         path: PathBuf,
-        /// The I/O error, or why the file is unsuitable.
         #[source]
         source: ReadError,
     },
-    /// The configuration failed validation, and none of it is applied.
     #[error("{origin} is not valid:\n{list}")]
     Invalid {
         /// The file name or committed revision that is invalid.
@@ -79,21 +73,15 @@ pub(crate) enum ConfigurationError {
         /// All validation problems, one per line.
         list: String,
     },
-    /// The initial configuration names network devices that this machine cannot use.
     #[error("{} cannot be applied on this machine: {device_errors}", path.display())]
     Devices {
-        /// The path of the configuration file.
         path: PathBuf,
-        /// The device errors, joined into one sentence.
         device_errors: String,
     },
-    /// Proposing the initial configuration failed permanently.
     #[error("the first configuration cannot be committed")]
     Propose(#[source] ProposeError),
-    /// The control group refused the initial configuration.
     #[error("the first configuration was refused: {0}")]
     Refused(ControlOutcome),
-    /// The control group stopped before a configuration was committed.
     #[error("the control group stopped before a configuration was committed")]
     ControlGroupStopped,
 }
@@ -117,8 +105,9 @@ pub(super) fn load(
     let origin = format!("committed configuration {}", record.revision);
     let loaded = match cache.get(&record.text) {
         Some(known) => Ok(Arc::clone(&known.valid)),
-        None => map_problems(config::load(&record.text), origin).map(Arc::new),
+        None => config::load(&record.text).map(Arc::new),
     };
+    let loaded = loaded.map_err(|problems| invalid(origin, &problems));
     Some(loaded.map(|valid| RunningConfig {
         revision: record.revision,
         record: Arc::new(record.clone()),
@@ -134,9 +123,7 @@ pub(super) fn load(
 /// The cluster generation created by the last forced quorum, if there was one.
 fn last_forced_generation(state: &ControlState) -> Option<ClusterGeneration> {
     let forced_quorums = state.forced_quorums().iter();
-    forced_quorums
-        .map(|forced_quorum| forced_quorum.cluster_generation)
-        .max()
+    forced_quorums.map(|it| it.cluster_generation).max()
 }
 
 impl RunningConfig {
@@ -240,12 +227,9 @@ async fn wait_for_committed(
     let state = control_state.get();
     let now = clock.now();
     let ends_at = Deadline::resume(&state, clock.unix_millis(), now).follow(&state, now);
-    load(
-        &state,
-        ends_at.is_some_and(|at| at <= now),
-        &ConfigCache::default(),
-    )
-    .unwrap_or(Err(ConfigurationError::ControlGroupStopped))
+    let is_overdue = ends_at.is_some_and(|at| at <= now);
+    let loaded = load(&state, is_overdue, &ConfigCache::default());
+    loaded.unwrap_or(Err(ConfigurationError::ControlGroupStopped))
 }
 
 /// Waits until this node has applied its stored log. Until then the state is that of the last snapshot, whose
@@ -254,12 +238,12 @@ async fn wait_for_log_replay(control: &Control, clock: Clock) {
     let deadline = clock.now() + REPLAY_TIMEOUT;
     while clock.now() < deadline {
         let status = control.status();
-        let through = match status.health {
+        let is_replayed = match status.health {
             Health::Starting => false,
             Health::Ok | Health::NoQuorum => status.applied >= status.last_log,
             Health::Stopped(_) => true,
         };
-        if through {
+        if is_replayed {
             return;
         }
         clock.wait_until(Some(clock.now() + POLL_INTERVAL)).await;
@@ -272,10 +256,7 @@ async fn wait_for_catch_up(control: &Control, clock: Clock) {
     let mut last_change = (started_at, 0);
     loop {
         let (now, status) = (clock.now(), control.status());
-        let has_contact = status
-            .members
-            .iter()
-            .any(|member| member.last_seen_ago.is_some());
+        let has_contact = status.members.iter().any(|it| it.last_seen_ago.is_some());
         let timeout = if has_contact {
             CATCH_UP_TIMEOUT
         } else {
@@ -300,9 +281,9 @@ fn checked_initial_config(path: &Path, site: &NodeIdentity) -> Result<String, Co
     let (text, valid) = read_initial_config(path)?;
     match devices::device_errors(&valid, site).as_slice() {
         [] => Ok(text),
-        obstacles => Err(ConfigurationError::Devices {
+        errors => Err(ConfigurationError::Devices {
             path: path.to_owned(),
-            device_errors: devices::join_errors(obstacles),
+            device_errors: devices::join_errors(errors),
         }),
     }
 }
@@ -313,25 +294,17 @@ fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationErro
         path: path.to_owned(),
         source,
     })?;
-    let valid = map_problems(config::check(&text), path.display().to_string())?;
+    let valid = config::check(&text).map_err(|it| invalid(path.display().to_string(), &it))?;
     for warning in valid.warnings() {
         tracing::warn!(%warning, file = %path.display(), "configuration");
     }
     Ok((text, valid))
 }
 
-fn map_problems(
-    result: Result<Valid, Vec<Problem>>,
-    origin: String,
-) -> Result<Valid, ConfigurationError> {
-    let invalid = |problems: Vec<Problem>| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        ConfigurationError::Invalid {
-            origin,
-            list: list.join("\n"),
-        }
-    };
-    result.map_err(invalid)
+fn invalid(origin: String, problems: &[Problem]) -> ConfigurationError {
+    let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
+    let list = lines.join("\n");
+    ConfigurationError::Invalid { origin, list }
 }
 
 /// Proposes the initial configuration, with retries. Returns only on a permanent failure; success appears in the

@@ -91,13 +91,8 @@ fn address_to_forwarder(frame: &mut [u8]) -> Option<()> {
     };
     let flow = flow_of(&ip);
     if flow.dst.port != PORT {
-        rewrite::translate(
-            frame,
-            &ip,
-            flow.src,
-            Endpoint::new(query_source(ip.src), flow.dst.port),
-        )
-        .ok()?;
+        let dst = Endpoint::new(query_source(ip.src), flow.dst.port);
+        rewrite::translate(frame, &ip, flow.src, dst).ok()?;
     }
     rewrite::set_macs(frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
     Some(())

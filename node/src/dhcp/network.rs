@@ -41,7 +41,7 @@ impl Network for DataPlane {
 
     fn replan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
         let running = self.running.get();
-        let located = crate::plan::locate(&running.valid, &self.site.router, &self.site.node);
+        let located = self.site.locate(&running.valid);
         let plan = located.map(|(router, node)| Plan::new(router, node, last_resolvers));
         let plan = Arc::new(plan.unwrap_or_default());
         set_filters(&self.server, &self.client, &plan);
@@ -50,11 +50,10 @@ impl Network for DataPlane {
 
     fn active_mac(&self, interface: Giid) -> Option<MacAddr> {
         let punt = self.handle.punt();
-        let mac = punt
-            .topology()
-            .by_giid(interface)
-            .map(|it| it.plan.virtual_mac_v4.unwrap_or(it.mac));
-        mac.filter(|_| punt.is_active(interface))
+        let topology = punt.topology();
+        let found = topology.by_giid(interface)?;
+        let mac = found.plan.virtual_mac_v4.unwrap_or(found.mac);
+        punt.is_active(interface).then_some(mac)
     }
 
     fn has_link(&self, interface: Giid) -> bool {
@@ -96,10 +95,8 @@ impl Network for DataPlane {
     fn probe_replies(&self, plan: &Plan) -> Vec<Station> {
         let topology = self.handle.punt().topology();
         let on_served_device = |(ifindex, sender): (u32, Station)| {
-            let (giid, _) = plan
-                .servers
-                .iter()
-                .find(|(_, it)| it.address.contains(&sender.ip))?;
+            let mut servers = plan.servers.iter();
+            let (giid, _) = servers.find(|(_, it)| it.address.contains(&sender.ip))?;
             let device = topology.by_giid(*giid)?.plan.device.as_str();
             (if_nametoindex(device) == Ok(ifindex)).then_some(sender)
         };

@@ -8,10 +8,8 @@ use super::report::Check;
 use super::site::Site;
 
 pub(super) fn check_frr(site: &Site, check: &mut Check<'_>) {
-    let directory = site
-        .bootstrap
-        .as_ref()
-        .map_or_else(|| "/usr/lib/frr".into(), |it| it.frr_directory.clone());
+    let bootstrap = site.bootstrap.as_ref();
+    let directory = bootstrap.map_or_else(|| "/usr/lib/frr".into(), |it| it.frr_directory.clone());
     let protocols = site.router.as_ref().and_then(|it| it.protocols.as_ref());
     let daemons = protocols.into_iter().flat_map(Daemon::needed_for);
     match Installation::new(directory).check(daemons, Clock::start().now()) {
@@ -30,10 +28,8 @@ pub(super) fn check_frr(site: &Site, check: &mut Check<'_>) {
 
 pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
     let banner = output("dnsmasq", &["--version"]).await.unwrap_or_default();
-    match banner
-        .strip_prefix("Dnsmasq version ")
-        .and_then(|it| it.split_whitespace().next())
-    {
+    let rest = banner.strip_prefix("Dnsmasq version ");
+    match rest.and_then(|it| it.split_whitespace().next()) {
         Some(version) => check.otherwise_ok(format!("dnsmasq {version}")),
         None => check.skip("not installed; only the DNS forwarder needs it"),
     }

@@ -69,26 +69,21 @@ pub(super) async fn check(site: &Site, check: &mut Check<'_>) -> Devices {
         check_against_configuration(site, link, check);
     }
     for ha_link in site.bootstrap.iter().flat_map(|it| &it.ha_links) {
-        let address = ha_link.local.ip();
+        let (name, address) = (&ha_link.name, ha_link.local.ip());
         let mut assigned = links.iter().flat_map(|it| &it.addr_info);
         if !(address.is_unspecified()
             || address.is_loopback()
             || assigned.any(|it| it.local == address))
         {
             check.error(
-                format!(
-                    "no device has {address}, the address of HA link {}",
-                    ha_link.name
-                ),
+                format!("no device has {address}, the address of HA link {name}"),
                 "assign it in the system's network configuration, or correct node.toml",
             );
         }
     }
     let names: Vec<_> = site.devices.iter().map(String::as_str).collect();
-    check.otherwise_ok(format!(
-        "up, without kernel addresses: {}",
-        names.join(", ")
-    ));
+    let names = names.join(", ");
+    check.otherwise_ok(format!("up, without kernel addresses: {names}"));
     Devices {
         lower: lower_devices(&forwarding, links),
         forwarding,
@@ -147,11 +142,8 @@ fn check_against_configuration(site: &Site, link: &Link, check: &mut Check<'_>) 
     let networks = devices()
         .filter(|it| it.interface_name == *name)
         .flat_map(|it| &it.network_interfaces);
-    if let Some(mtu) = networks
-        .map(|it| u32::from(it.mtu))
-        .max()
-        .filter(|it| *it > link.mtu)
-    {
+    let largest = networks.map(|it| u32::from(it.mtu)).max();
+    if let Some(mtu) = largest.filter(|it| *it > link.mtu) {
         check.warn(
             format!("{name} has MTU {}, below the configured {mtu}", link.mtu),
             format!("ip link set {name} mtu {mtu}"),

@@ -38,12 +38,8 @@ async fn ethtool(query: &str, device: &str) -> String {
 }
 
 async fn check_driver(name: &str, driver: &str, is_lower: bool, check: &mut Check<'_>) {
-    if is_lower
-        && field(
-            &ethtool("--show-priv-flags", name).await,
-            "disable-source-pruning",
-        ) == Some("off")
-    {
+    let has_pruning = |flags: String| field(&flags, "disable-source-pruning") == Some("off");
+    if is_lower && has_pruning(ethtool("--show-priv-flags", name).await) {
         check.error(
             format!("{name} ({driver}) drops the peer's VRRP advertisements by source pruning"),
             format!("run 'ethtool --set-priv-flags {name} disable-source-pruning on', which resets the port"),
@@ -79,11 +75,8 @@ async fn check_offloads(name: &str, is_lower: bool, check: &mut Check<'_>) {
         _ => {}
     }
     let is_off = |feature: &&str| field(&features, feature) == Some("off");
-    if is_off(&"tx-checksumming")
-        && ["tx-checksum-ipv4", "tx-checksum-ip-generic"]
-            .iter()
-            .any(is_off)
-    {
+    let variants = ["tx-checksum-ipv4", "tx-checksum-ip-generic"];
+    if is_off(&"tx-checksumming") && variants.iter().any(is_off) {
         check.warn(
             format!("{name} has checksum offload off, so the CPU segments and checksums bulk TCP"),
             format!("ethtool -K {name} tx on tso on"),

@@ -11,10 +11,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The trimmed contents of a file, or nothing if it is unreadable.
 pub(super) fn read(path: impl AsRef<Path>) -> String {
-    std::fs::read_to_string(path)
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    text.trim().to_owned()
 }
 
 /// The entries of a directory, or none if it is unreadable.
@@ -36,14 +34,9 @@ pub(super) async fn output(program: impl AsRef<OsStr>, arguments: &[&str]) -> Op
         .env("LC_ALL", "C")
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(TIMEOUT, command.output())
-        .await
-        .ok()?
-        .ok()?;
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    let output = tokio::time::timeout(TIMEOUT, command.output()).await;
+    let output = output.ok()?.ok().filter(|it| it.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// The value of the last line of the form `name: value` or `name=value`.

@@ -27,22 +27,11 @@ async fn network_manager(name: &str, check: &mut Check<'_>) {
     }
     // A profile without IP configuration only brings the device up.
     let profile = field(&device, "GENERAL.CONNECTION").unwrap_or_default();
-    let methods = output(
-        "nmcli",
-        &[
-            "-g",
-            "ipv4.method,ipv6.method",
-            "connection",
-            "show",
-            "id",
-            profile,
-        ],
-    )
-    .await;
-    if methods.is_none_or(|it| {
-        it.lines()
-            .any(|method| !matches!(method, "disabled" | "ignore"))
-    }) {
+    let fields = "ipv4.method,ipv6.method";
+    let arguments = ["-g", fields, "connection", "show", "id", profile];
+    let methods = output("nmcli", &arguments).await;
+    let assigns = |method: &str| !matches!(method, "disabled" | "ignore");
+    if methods.is_none_or(|it| it.lines().any(assigns)) {
         check.warn(
             format!("NetworkManager may assign addresses to {name}"),
             format!("give {name} a profile with 'ipv4.method disabled ipv6.method disabled'"),
@@ -55,16 +44,10 @@ fn networkd(link: &Link, check: &mut Check<'_>) {
     let Some(file) = field(&state, "NETWORK_FILE") else {
         return;
     };
-    let drop_ins = field(&state, "NETWORK_FILE_DROP_INS")
-        .unwrap_or_default()
-        .trim_matches('"')
-        .split(':');
-    let settings = [file]
-        .into_iter()
-        .chain(drop_ins)
-        .map(read)
-        .collect::<Vec<_>>()
-        .join("\n");
+    let drop_ins = field(&state, "NETWORK_FILE_DROP_INS").unwrap_or_default();
+    let drop_ins = drop_ins.trim_matches('"').split(':');
+    let texts: Vec<_> = [file].into_iter().chain(drop_ins).map(read).collect();
+    let settings = texts.join("\n");
     let is_set = |name| {
         field(&settings, name).is_some_and(|it| !matches!(it, "" | "no" | "false" | "off" | "0"))
     };
@@ -104,10 +87,8 @@ fn processes(links: &[Link], check: &mut Check<'_>) {
             ),
             program @ ("dhclient" | "dhcpcd" | "udhcpc") => {
                 let arguments = read(process.join("cmdline"));
-                for name in arguments
-                    .split(['\0', ' '])
-                    .filter(|word| links.iter().any(|it| it.ifname == *word))
-                {
+                let words = arguments.split(['\0', ' ']);
+                for name in words.filter(|word| links.iter().any(|it| it.ifname == *word)) {
                     check.warn(
                         format!("{program} is running on {name}"),
                         "stop it, and use Tandem's DHCP client if the interface needs a lease",

@@ -32,14 +32,9 @@ pub(super) fn check(site: &Site, node: Option<Process>, check: &mut Check<'_>) {
     else {
         return check.skip(format!("cannot read the capabilities of {subject}"));
     };
-    let fast_path = site
-        .bootstrap
-        .as_ref()
-        .is_none_or(|it| it.fast_path != FastPathChoice::Off);
-    let daemons = site
-        .router
-        .as_ref()
-        .is_some_and(|it| it.protocols.is_some());
+    let (bootstrap, router) = (site.bootstrap.as_ref(), site.router.as_ref());
+    let fast_path = bootstrap.is_none_or(|it| it.fast_path != FastPathChoice::Off);
+    let daemons = router.is_some_and(|it| it.protocols.is_some());
     let needs_nice = soft_limit(&limits, "Max realtime priority") < HEARTBEAT_PRIORITY;
     let needs_lock = soft_limit(&limits, "Max locked memory") < u64::MAX;
     let mut require = |is_needed: bool, (name, any_of, purpose): Capability, status| {
@@ -69,10 +64,8 @@ pub(super) fn check(site: &Site, node: Option<Process>, check: &mut Check<'_>) {
 }
 
 fn soft_limit(limits: &str, name: &str) -> u64 {
-    match limits
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.split_whitespace().next())
-    {
+    let mut lines = limits.lines();
+    match lines.find_map(|line| line.strip_prefix(name)?.split_whitespace().next()) {
         Some("unlimited") => u64::MAX,
         value => value.and_then(|it| it.parse().ok()).unwrap_or(0),
     }

@@ -18,10 +18,8 @@ pub(super) struct Process(pub(super) i32);
 
 pub(super) async fn find(site: &Site, check: &mut Check<'_>) -> Option<Process> {
     let socket = &site.bootstrap.as_ref()?.api_socket;
-    match proto::socket_path::connect(socket)
-        .await
-        .and_then(|it| it.peer_cred())
-    {
+    let connection = proto::socket_path::connect(socket).await;
+    match connection.and_then(|it| it.peer_cred()) {
         Ok(peer) => return Some(Process(peer.pid().unwrap_or(0))),
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => check.warn(
             "the node has stopped without removing its socket",
@@ -46,10 +44,8 @@ pub(super) async fn check(site: &Site, node: Option<Process>, report: &mut Repor
     let (ha, interfaces) = match tokio::try_join!(show(socket, "ha"), show(socket, "interfaces")) {
         Ok(replies) => replies,
         Err(error) => {
-            return report.check("node").error(
-                error.to_string(),
-                "see the node's log: 'journalctl -u tandem'",
-            );
+            let fix = "see the node's log: 'journalctl -u tandem'";
+            return report.check("node").error(error.to_string(), fix);
         }
     };
     if bootstrap.fast_path == FastPathChoice::Off {
@@ -122,9 +118,8 @@ async fn show(socket: &Path, view: &str) -> anyhow::Result<Value> {
     }
     let words = ["show", view, "--json", "--socket"].map(OsStr::new);
     let show = Show::try_parse_from(words.into_iter().chain([socket.as_os_str()]))?;
-    Ok(serde_json::from_str(
-        &Box::pin(cli::show(&show.command)).await?.out,
-    )?)
+    let page = Box::pin(cli::show(&show.command)).await?;
+    Ok(serde_json::from_str(&page.out)?)
 }
 
 fn list<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {

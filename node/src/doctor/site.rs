@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use config::valid::{Node, Router};
 use config::{Bootstrap, Severity};
 
-use super::report::{Check, Status};
+use super::report::Check;
 use crate::bootstrap::node_toml::read_bootstrap;
 use crate::configuration::running::copy;
 
@@ -38,24 +38,18 @@ impl Site {
         let bootstrap = match read_bootstrap(&file) {
             Ok(bootstrap) => bootstrap,
             Err(error) => {
-                check.error(
-                    format!("{error:#}"),
-                    "correct the file or its path, and run the command as root",
-                );
+                let fix = "correct the file or its path, and run the command as root";
+                check.error(format!("{error:#}"), fix);
                 return site;
             }
         };
         for problem in crate::bootstrap::inspect(&bootstrap) {
-            let status = if problem.severity == Severity::Error {
-                Status::Error
+            let found = format!("{}: {}", problem.path, problem.reason);
+            if problem.severity == Severity::Error {
+                check.error(found, problem.next_step);
             } else {
-                Status::Warning
-            };
-            check.problem(
-                status,
-                format!("{}: {}", problem.path, problem.reason),
-                problem.next_step,
-            );
+                check.warn(found, problem.next_step);
+            }
         }
         if !bootstrap.is_witness() {
             site.load_router(&bootstrap, check);
@@ -95,11 +89,9 @@ impl Site {
         let name = bootstrap.local_member().map_or("", |it| it.name.as_str());
         match crate::plan::locate(&valid, bootstrap.router.as_str(), name) {
             Ok((router, node)) => {
-                self.devices.extend(
-                    node.device_interfaces
-                        .iter()
-                        .map(|it| it.interface_name.clone()),
-                );
+                let devices = node.device_interfaces.iter();
+                let names = devices.map(|it| it.interface_name.clone());
+                self.devices.extend(names);
                 (self.router, self.node) = (Some(router.clone()), Some(node.clone()));
                 check.otherwise_ok(format!("node {name} of {path}"));
             }

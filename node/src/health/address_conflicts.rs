@@ -22,7 +22,6 @@ const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
 /// Announcements continue for this long after a conflicting packet. Linux ignores ARP updates for one second after
 /// accepting one, so the last announcement must come later.
 const ARP_LOCKTIME_MARGIN: Duration = Duration::from_millis(1_500);
-/// Minimum interval between log messages about an address conflict.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl HealthMonitor {
@@ -50,10 +49,8 @@ impl HealthMonitor {
         let mut claims = self.data_plane.status().address_conflicts();
         claims.retain(|claim| {
             let is_on = |status: &&Arc<GroupStatus>| {
-                status
-                    .members
-                    .iter()
-                    .any(|member| member.interfaces.contains(&claim.interface))
+                let mut members = status.members.iter();
+                members.any(|member| member.interfaces.contains(&claim.interface))
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
             let since = status.and_then(|status| sole_active_since(status));
@@ -105,15 +102,9 @@ impl HealthMonitor {
 
 /// Since when this node has been the only active one: its takeover, or the end of the last dual-active conflict.
 fn sole_active_since(status: &GroupStatus) -> Option<Instant> {
-    let active = status
-        .last_transition
-        .filter(|last| last.to == StateName::Active)?;
-    Some(
-        status
-            .conflict_over_at
-            .unwrap_or_default()
-            .max(active.decided_at),
-    )
+    let last = status.last_transition?;
+    let conflict_over_at = status.conflict_over_at.unwrap_or_default();
+    (last.to == StateName::Active).then_some(conflict_over_at.max(last.decided_at))
 }
 
 /// Describes the VRRPv2 routers seen with one of this node's VRIDs. The two versions ignore each other, so both routers
@@ -121,11 +112,11 @@ fn sole_active_since(status: &GroupStatus) -> Option<Instant> {
 fn vrrpv2_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let members = statuses.iter().flat_map(|status| &status.members);
     let received = members.filter_map(|member| Some((member, member.vrrpv2_router?)));
-    let lately = received.filter(|(_, older)| {
+    let recent = received.filter(|(_, older)| {
         let timeout = (older.interval * MAX_MISSED_ADVERTISEMENTS).max(IN_FLIGHT_GRACE);
         now.saturating_since(older.last_seen_at) < timeout
     });
-    let found = lately.map(|(member, older)| {
+    let found = recent.map(|(member, older)| {
         format!(
             "router {} speaks VRRPv2 for virtual router {} on {}, with priority {}, and the two do not hear each other: set it \
              to version 3",

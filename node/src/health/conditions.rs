@@ -3,7 +3,6 @@
 use types::Name;
 use vrrp::NeighborPenaltyInput;
 
-/// The state of one tracked condition.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ConditionStatus {
     pub(crate) group: Name,

@@ -46,10 +46,8 @@ pub(super) fn last_failed_drill<'a>(
     group: &Name,
     node: NodeId,
 ) -> Option<&'a DrillReport> {
-    let drills = state
-        .drills()
-        .iter()
-        .filter(|it| (&it.group, it.tested_node) == (group, node));
+    let drills = state.drills().iter();
+    let drills = drills.filter(|it| (&it.group, it.tested_node) == (group, node));
     drills.fold(None, |failed: Option<&DrillReport>, next| {
         match next.outcome {
             DrillOutcome::Failed => Some(next),

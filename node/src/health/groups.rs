@@ -10,7 +10,6 @@ use vrrp::{GroupStatus, MemberStatus, NeighborReachability, NeighborStatus, Stat
 
 use super::pair::peer_active_epoch;
 use super::{HealthMonitor, drill};
-use crate::plan;
 use crate::process::site::Peer;
 use crate::roles::switchover::Role;
 
@@ -27,25 +26,15 @@ impl HealthMonitor {
         let members = statuses.iter().flat_map(|status| {
             missing_advertisements(status, peer_active_epoch(status).is_some(), now)
         });
-        let members = members.chain(
-            statuses
-                .iter()
-                .flat_map(|status| with_lost_neighbor(status)),
-        );
-        self.data_plane.fabric().set_missing_advertisements(
-            members
-                .flat_map(|member| member.interfaces.iter().copied())
-                .collect(),
-        );
-        self.data_plane
-            .fabric()
-            .set_isolated(statuses.iter().flat_map(|it| isolated(it)).collect());
+        let members = members.chain(statuses.iter().flat_map(|it| with_lost_neighbor(it)));
+        let missing = members.flat_map(|member| member.interfaces.iter().copied());
+        let fabric = self.data_plane.fabric();
+        fabric.set_missing_advertisements(missing.collect());
+        fabric.set_isolated(statuses.iter().flat_map(|it| isolated(it)).collect());
         let answered = statuses.iter().flat_map(|status| verified_by_peer(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
         let answered = answered.filter(|member| member.interfaces.len() == 1);
-        self.data_plane
-            .fabric()
-            .set_peer_verified(answered.map(|member| member.giid).collect());
+        fabric.set_peer_verified(answered.map(|member| member.giid).collect());
     }
 
     /// The devices on which probes of the virtual MAC address are lost, as a list for a message.
@@ -101,7 +90,7 @@ impl HealthMonitor {
             (Some(_), Some(_)) | (None, None) => return None,
         };
         let running = self.running.get();
-        let (router, _) = plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
+        let (router, _) = self.site.locate(&running.valid).ok()?;
         let configured = role.group_config(router)?;
         let state = self.cluster.control.state();
         let group = self.roles.label(role);
@@ -112,10 +101,8 @@ impl HealthMonitor {
     /// The name of each node whose last drill for a group failed, with the drill's finding.
     pub(super) fn failed_drills(&self) -> Vec<(String, String)> {
         let (state, nodes) = (self.cluster.control.state(), self.site.nodes());
-        let pairs = self
-            .roles
-            .iter()
-            .flat_map(|role| nodes.iter().map(move |node| (role, *node)));
+        let roles = self.roles.iter();
+        let pairs = roles.flat_map(|role| nodes.iter().map(move |node| (role, *node)));
         let failed =
             pairs.filter_map(|(role, node)| drill::last_failed_drill(&state, &role.name, node));
         failed
@@ -125,9 +112,8 @@ impl HealthMonitor {
 
     /// Whether this node is active for a drill. The peer then needs this node's packet counters at every poll.
     pub(super) fn is_active_for_drill(&self) -> bool {
-        self.roles
-            .iter()
-            .any(|role| role.is_active() && role.is_temporarily_active())
+        let mut roles = self.roles.iter();
+        roles.any(|role| role.is_active() && role.is_temporarily_active())
     }
 
     /// The configured interface names of these virtual routers, which are the same on both nodes.
@@ -207,18 +193,13 @@ pub(super) fn devices_with_filtered_advertisements(
     now: Instant,
 ) -> Vec<Name> {
     let works = |member: &MemberStatus| {
-        status
-            .link_checks
-            .networks
-            .get(&member.giid)
-            .is_some_and(|it| it.passes_frames())
+        let network = status.link_checks.networks.get(&member.giid);
+        network.is_some_and(|it| it.passes_frames())
     };
     let mut devices = devices_without_advertisements(status, now);
     devices.retain(|name| {
-        status
-            .members
-            .iter()
-            .any(|it| it.device == name.as_str() && works(it))
+        let mut members = status.members.iter();
+        members.any(|it| it.device == name.as_str() && works(it))
     });
     devices
 }
@@ -227,20 +208,15 @@ pub(super) fn devices_with_filtered_advertisements(
 fn isolated(status: &GroupStatus) -> impl Iterator<Item = Giid> {
     status.members.iter().flat_map(move |member| {
         let interfaces = member.interfaces.iter().copied();
-        let is_dead = !member.link_up
-            && interfaces
-                .clone()
-                .any(|it| status.link_checks.is_isolated(it));
-        interfaces.filter(move |it| is_dead || status.link_checks.is_isolated(*it))
+        let is_isolated = move |it| status.link_checks.is_isolated(it);
+        let is_dead = !member.link_up && interfaces.clone().any(is_isolated);
+        interfaces.filter(move |it| is_dead || is_isolated(*it))
     })
 }
 
 /// The UDP port of a group's heartbeats, if they pass both ways on no HA link.
 fn blocked_heartbeat_port(status: &GroupStatus) -> Option<u16> {
-    let passes = status
-        .links
-        .iter()
-        .any(|link| link.up && link.is_bidirectional);
+    let passes = status.links.iter().any(|it| it.up && it.is_bidirectional);
     let link = status.links.first().filter(|_| !passes)?;
     Some(link.local.port())
 }

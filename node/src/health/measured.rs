@@ -25,29 +25,20 @@ pub(crate) struct ServiceReport {
 impl HealthMonitor {
     pub(super) fn measurements(&self) -> Measurements {
         let (report, statuses) = (self.services.get(), self.roles.statuses());
-        let faults = report
-            .faults
-            .iter()
-            .filter(|it| it.impact > Impact::Warning);
+        let faults = report.faults.iter();
+        let faults = faults.filter(|it| it.impact > Impact::Warning);
         let mut services: Vec<_> = faults.take(MAX_FAULTS).cloned().collect();
         for ServiceFault { message, .. } in &mut services {
             message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
         }
+        let links = statuses.iter().flat_map(|it| self.link_faults(it));
+        let checks = || statuses.iter().map(|it| &it.link_checks);
         Measurements {
             services,
             listening: report.listening.clone(),
-            links: statuses
-                .iter()
-                .flat_map(|it| self.link_faults(it))
-                .collect(),
-            unanswered: statuses
-                .iter()
-                .flat_map(|it| it.link_checks.unanswered.clone())
-                .collect(),
-            reached: statuses
-                .iter()
-                .flat_map(|it| it.link_checks.reached.clone())
-                .collect(),
+            links: links.collect(),
+            unanswered: checks().flat_map(|it| it.unanswered.clone()).collect(),
+            reached: checks().flat_map(|it| it.reached.clone()).collect(),
         }
     }
 
@@ -67,22 +58,17 @@ impl HealthMonitor {
     /// The most severe finding of each device.
     fn link_faults(&self, status: &GroupStatus) -> Vec<LinkFault> {
         let name = |id: &Giid| crate::process::format::interface(&self.data_plane, *id);
-        let devices = status
-            .members
-            .chunk_by(|a, b| a.giid == b.giid)
-            .filter_map(<[_]>::first);
+        let devices = status.members.chunk_by(|a, b| a.giid == b.giid);
         let kinds = [
             (Connectivity::Isolated, LinkFaultKind::Isolated),
             (Connectivity::Partitioned, LinkFaultKind::Partitioned),
             (Connectivity::Silent, LinkFaultKind::Silent),
             (Connectivity::Untested, LinkFaultKind::Untested),
         ];
-        let faults = devices.filter_map(|member| {
+        let faults = devices.filter_map(<[_]>::first).filter_map(|member| {
             kinds.into_iter().find_map(|(state, kind)| {
-                let mut failing = member
-                    .interfaces
-                    .iter()
-                    .filter(|it| status.link_checks.networks.get(it) == Some(&state));
+                let has_state = |it: &&Giid| status.link_checks.networks.get(*it) == Some(&state);
+                let mut failing = member.interfaces.iter().filter(has_state);
                 let mut names: Vec<_> = failing.by_ref().take(MAX_NAMED).map(name).collect();
                 if let more @ 1.. = failing.count() {
                     names.push(format!("and {more} more"));

@@ -28,7 +28,6 @@ const PEER_RAFT_TIMEOUT: Duration = Duration::from_secs(2);
 const PEER_GRACE_PERIOD: Duration = Duration::from_secs(4);
 
 impl HealthMonitor {
-    /// Collects this node's status for the HA verdict.
     pub(super) fn node_facts(
         &self,
         (facts, assessment): (&ReadinessFacts, &Assessment),
@@ -44,6 +43,9 @@ impl HealthMonitor {
         let since_check = drift.at.map(|at| now.saturating_since(at));
         let verified_ago = drift.stats.comparison.verified_ago;
         let valid = Arc::clone(&self.running.get().valid);
+        let statuses = || redundancy.iter().map(Arc::as_ref);
+        let missing = statuses().flat_map(|it| devices_without_advertisements(it, now));
+        let filtered = statuses().flat_map(|it| devices_with_filtered_advertisements(it, now));
         NodeFacts {
             name: self.site.node.clone(),
             role: assessment.role,
@@ -53,18 +55,9 @@ impl HealthMonitor {
             revision: facts.revision,
             running: facts.running,
             interfaces_down: facts.interfaces_down.clone(),
-            missing_adverts_on: redundancy
-                .iter()
-                .flat_map(|status| devices_without_advertisements(status, now))
-                .collect(),
-            filtered_adverts_on: redundancy
-                .iter()
-                .flat_map(|status| devices_with_filtered_advertisements(status, now))
-                .collect(),
-            neighbors_lost: redundancy
-                .iter()
-                .flat_map(|status| unreachable_neighbors(status))
-                .collect(),
+            missing_adverts_on: missing.collect(),
+            filtered_adverts_on: filtered.collect(),
+            neighbors_lost: statuses().flat_map(unreachable_neighbors).collect(),
             conditions_failed: self
                 .conditions
                 .get()
@@ -84,9 +77,7 @@ impl HealthMonitor {
             republish_backlog: self.cluster.state.backlog() as u64,
             recently_refused: drift.recently_refused,
             shards_different: drift.stats.comparison.different,
-            verified_ago: since_check
-                .zip(verified_ago)
-                .map(|(since_check, ago)| since_check + ago),
+            verified_ago: since_check.zip(verified_ago).map(|(a, b)| a + b),
             storage,
             has_waiting_candidates: self.cluster.control.cluster_generation().candidates_full,
             traffic: self.traffic_faults(&mut history.drops, now),
@@ -123,10 +114,9 @@ impl HealthMonitor {
         let has_invalid_datagrams =
             history.has_invalid_datagrams(redundancy.first().map(Arc::as_ref), now);
         let state_matches = peer_status.and_then(|peer| peer.state_matches);
-        let active_there = redundancy
-            .iter()
-            .filter_map(|status| peer_active_epoch(status))
-            .max();
+        let statuses = || redundancy.iter().map(Arc::as_ref);
+        let active_there = statuses().filter_map(peer_active_epoch).max();
+        let fabric_worked_at = self.data_plane.fabric().worked_at();
         let committed = self.cluster.control.state();
         let candidates = committed.candidates().iter();
         PairFacts {
@@ -134,12 +124,8 @@ impl HealthMonitor {
             overdue_standby: self.find_overdue_standby(redundancy, peer.as_ref()),
             failed_drills: self.failed_drills(),
             groups: self.groups(redundancy),
-            is_fabric_down: self
-                .roles
-                .is_fabric_down(self.data_plane.fabric().worked_at(), now),
-            sees_other_router: redundancy
-                .iter()
-                .any(|status| receives_advertisements(status, now)),
+            is_fabric_down: self.roles.is_fabric_down(fabric_worked_at, now),
+            sees_other_router: statuses().any(|it| receives_advertisements(it, now)),
             here,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
@@ -170,9 +156,9 @@ impl HealthMonitor {
         let state = self.cluster.control.state();
         let now = self.site.maintenance_clock.now(&state, self.clock);
         let members = self.site.nodes();
-        let works = state.maintenance_windows().active_at(now);
-        let works = works.filter(|(node, _)| members.contains(node));
-        let nodes = works.map(|(node, work)| Maintenance::Node {
+        let windows = state.maintenance_windows().active_at(now);
+        let windows = windows.filter(|(node, _)| members.contains(node));
+        let nodes = windows.map(|(node, work)| Maintenance::Node {
             name: self.site.name(node),
             left: Duration::from_millis(work.until_unix_ms.saturating_sub(now)),
             by: work.by.clone(),
@@ -209,11 +195,7 @@ impl HealthState {
     }
 
     /// Whether invalid datagrams have recently arrived on the HA links.
-    fn has_invalid_datagrams(
-        &mut self,
-        redundancy: Option<&vrrp::GroupStatus>,
-        now: Instant,
-    ) -> bool {
+    fn has_invalid_datagrams(&mut self, redundancy: Option<&Redundancy>, now: Instant) -> bool {
         let links = redundancy.iter().flat_map(|status| &status.links);
         let refused = links.map(|link| link.refused).sum();
         let (before, at) = &mut self.invalid_datagrams;
@@ -225,7 +207,6 @@ impl HealthState {
     }
 }
 
-/// Builds the status report that this node sends to its peer.
 pub(super) fn report(
     facts: NodeFacts,
     drift: &DriftStatus,
@@ -246,9 +227,7 @@ pub(super) fn report(
 fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
     let of = |group: &GroupStatus| {
         let mut members = group.members.iter();
-        members
-            .find(|member| member.kind == MemberKind::Witness)
-            .cloned()
+        members.find(|it| it.kind == MemberKind::Witness).cloned()
     };
     let [control, state] = groups.map(of);
     let votes = |member: &MemberStatus| member.role == MemberRole::Voter;
@@ -268,29 +247,20 @@ pub(super) fn is_active_peer_unresponsive(
     peer: Option<&Peer>,
     state: &GroupStatus,
 ) -> bool {
-    let Some(peer) = peer.filter(|_| {
-        redundancy
-            .iter()
-            .any(|status| peer_active_epoch(status).is_some())
-    }) else {
-        return false;
-    };
-    !is_raft_responsive(peer, state)
+    let is_active = redundancy.iter().any(|it| peer_active_epoch(it).is_some());
+    is_active && peer.is_some_and(|peer| !is_raft_responsive(peer, state))
 }
 
 /// Whether a Raft message from the peer has arrived recently.
 fn is_raft_responsive(peer: &Peer, group: &GroupStatus) -> bool {
-    let received = group
-        .member(peer.id)
-        .and_then(|member| member.last_seen_ago);
+    let received = group.member(peer.id).and_then(|it| it.last_seen_ago);
     received.is_some_and(|ago| ago <= PEER_RAFT_TIMEOUT)
 }
 
 /// The offset between the two nodes' wall clocks; zero while the peer is unresponsive.
 fn clock_offset(peer: &Peer, group: &GroupStatus) -> Duration {
-    let member = group
-        .member(peer.id)
-        .filter(|_| is_raft_responsive(peer, group));
+    let member = group.member(peer.id);
+    let member = member.filter(|_| is_raft_responsive(peer, group));
     member.map_or(Duration::ZERO, |member| member.clock_skew)
 }
 

@@ -8,14 +8,12 @@ use super::HealthState;
 /// The alarm clears when free space is this many percentage points above the limit.
 const HYSTERESIS_PERCENT: u8 = 2;
 
-/// A change of the low-disk-space alarm.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum DiskAlarmChange {
     Raised,
     Cleared,
 }
 
-/// The state of the low-disk-space alarm.
 #[derive(Debug, Default)]
 pub(super) struct DiskAlarm {
     raised: bool,

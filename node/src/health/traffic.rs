@@ -23,10 +23,8 @@ impl HealthMonitor {
     pub(super) fn traffic_faults(&self, recent: &mut RecentDrops, now: Instant) -> TrafficFaults {
         let drops = self.data_plane.status().drops();
         let mut is_rising = |reason| {
-            let count = drops
-                .iter()
-                .find(|it| it.reason == reason)
-                .map_or(0, |it| it.count);
+            let found = drops.iter().find(|it| it.reason == reason);
+            let count = found.map_or(0, |it| it.count);
             let last = recent.0.entry(reason).or_default();
             if count > last.0 {
                 *last = (count, Some(now));
@@ -36,17 +34,10 @@ impl HealthMonitor {
         let (measured, running) = (Some(self.measurements()), self.running.get());
         let routing = self.routing.get();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
-        let mut names: Vec<_> = routing
-            .unreachable
-            .iter()
-            .take(MAX_LISTED_NAMES)
-            .cloned()
-            .collect();
-        if routing.unreachable.len() > MAX_LISTED_NAMES {
-            names.push(format!(
-                "and {} more",
-                routing.unreachable.len() - MAX_LISTED_NAMES
-            ));
+        let mut unreachable = routing.unreachable.iter().cloned();
+        let mut names: Vec<_> = unreachable.by_ref().take(MAX_LISTED_NAMES).collect();
+        if let more @ 1.. = unreachable.count() {
+            names.push(format!("and {more} more"));
         }
         names.extend(crate::dhcp::missing_default_route(&running, &self.site));
         TrafficFaults {
@@ -66,14 +57,12 @@ pub(crate) fn accepted_packet_counts(
     clock: Clock,
 ) -> PacketCounts {
     let interfaces = data_plane.interfaces().list().into_iter();
-    let taken = |it: forwarding::InterfaceStatus| {
-        (
-            it.giid,
-            it.traffic.rx_packets.saturating_sub(it.traffic.rx_drops),
-        )
+    let accepted = |it: forwarding::InterfaceStatus| {
+        let packets = it.traffic.rx_packets.saturating_sub(it.traffic.rx_drops);
+        (it.giid, packets)
     };
     PacketCounts {
-        packets: interfaces.map(taken).collect(),
+        packets: interfaces.map(accepted).collect(),
         at: clock.now(),
     }
 }

@@ -7,9 +7,9 @@ use forwarding::{Advertiser, PuntService, Punted, Subscription};
 use runtime::actor::{Actor, Event};
 use runtime::watch;
 use types::{Giid, Instant};
+use wire::Frame;
 use wire::ndp::Station;
 use wire::packet::parse;
-use wire::{Frame, IpPacket};
 
 use super::context::Context;
 use crate::plan;
@@ -59,15 +59,13 @@ impl Actor for Advertisers {
         }
         self.by_interface.retain(|_, it| !it.has_stopped(now));
         let Context { punt, roles, .. } = &self.context;
-        let deadlines = self
-            .by_interface
-            .iter_mut()
-            .filter_map(|(&giid, advertiser)| {
-                // The standby does not forward on its unshared interfaces either.
-                let is_active = punt.is_active(giid) && roles.is_active();
-                advertiser.poll(is_active, now, |frame| punt.send_frame(giid, frame));
-                advertiser.next_deadline(is_active)
-            });
+        let advertisers = self.by_interface.iter_mut();
+        let deadlines = advertisers.filter_map(|(&giid, advertiser)| {
+            // The standby does not forward on its unshared interfaces either.
+            let is_active = punt.is_active(giid) && roles.is_active();
+            advertiser.poll(is_active, now, |frame| punt.send_frame(giid, frame));
+            advertiser.next_deadline(is_active)
+        });
         self.deadline = deadlines.min();
     }
 }
@@ -86,7 +84,7 @@ impl Advertisers {
 
     fn configure(&mut self, now: Instant) {
         let (site, running) = (&self.context.site, self.context.running.get());
-        let Ok((_, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+        let Ok((_, node)) = site.locate(&running.valid) else {
             return;
         };
         let mut plans = plan::router_advertisements::compile(node, &self.context.punt.topology());
@@ -106,11 +104,8 @@ impl Advertisers {
 
     fn solicited(&mut self, punted: &Punted, now: Instant) {
         if let Some(advertiser) = self.by_interface.get_mut(&punted.interface)
-            && let Ok(Frame::Ip(IpPacket {
-                src: IpAddr::V6(ip),
-                src_mac: mac,
-                ..
-            })) = parse(&punted.frame)
+            && let Ok(Frame::Ip(packet)) = parse(&punted.frame)
+            && let (mac, IpAddr::V6(ip)) = (packet.src_mac, packet.src)
         {
             advertiser.solicited(Station { mac, ip }, now);
         }

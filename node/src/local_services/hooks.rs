@@ -57,10 +57,8 @@ impl Actor for HookRunner {
     async fn stop(mut self) {
         let standby_hooks =
             async { while self.running.join_next().await.is_some() || self.start_next(true) {} };
-        if tokio::time::timeout(STOP_TIMEOUT, standby_hooks)
-            .await
-            .is_err()
-        {
+        let finished = tokio::time::timeout(STOP_TIMEOUT, standby_hooks).await;
+        if finished.is_err() {
             tracing::warn!("hooks did not finish before the node stopped");
             self.running.shutdown().await;
         }
@@ -100,10 +98,8 @@ impl HookRunner {
                 HookRole::Active
             };
             if last_role.replace(role) != Some(role) {
-                let group = state
-                    .as_ref()
-                    .map(|it| it.name.to_string())
-                    .unwrap_or_default();
+                let group = state.as_ref().map(|it| it.name.to_string());
+                let group = group.unwrap_or_default();
                 let (hooks, node, status) =
                     (self.hooks.clone(), self.node.clone(), self.status.clone());
                 self.running.spawn(async move {
@@ -145,9 +141,8 @@ fn report(status: &watch::Sender<Status>, group: &str, errors: &[String]) {
     status.send_if_modified(|status| {
         let had_errors = status.hook_errors.remove(group).is_some();
         if !errors.is_empty() {
-            status
-                .hook_errors
-                .insert(group.to_owned(), errors.join("; "));
+            let joined = errors.join("; ");
+            status.hook_errors.insert(group.to_owned(), joined);
         }
         had_errors || !errors.is_empty()
     });

@@ -14,7 +14,7 @@ use types::Instant;
 use super::context::{Context, Status};
 use super::service_link::{self, ServiceLink};
 use super::{host_interfaces, listeners};
-use crate::plan::{self, host_services::HostServices};
+use crate::plan::host_services::HostServices;
 use crate::process::inputs::Inputs;
 use crate::process::site::NodeIdentity;
 
@@ -24,7 +24,7 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 /// Removes what a crash left, and creates the host interfaces before the data plane and the hooks need them.
 pub(crate) async fn prepare(valid: &Valid, site: &NodeIdentity) {
     clean_up().await;
-    if let Ok((_, node)) = plan::locate(valid, &site.router, &site.node) {
+    if let Ok((_, node)) = site.locate(valid) {
         let _reported_by_the_actor = ensure_interfaces(node).await;
     }
 }
@@ -77,7 +77,7 @@ impl Actor for HostLinks {
     async fn handle(&mut self, event: Event<()>, _: Instant) {
         let (site, running) = (&self.context.site, self.context.running.get());
         self.repair_at = None;
-        let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+        let Ok((router, node)) = site.locate(&running.valid) else {
             return;
         };
         if event != Event::Deadline {
@@ -122,13 +122,11 @@ impl HostLinks {
             tracing::error!(?errors, "cannot configure a link to Linux; retrying");
         }
         let listeners = listeners::check(&self.link.services, self.has_hooks);
+        let mut devices = node.device_interfaces.iter();
         let is_used = !errors.is_empty()
             || !listeners.is_empty()
             || self.link.services.addresses().next().is_some()
-            || node
-                .device_interfaces
-                .iter()
-                .any(|it| it.host_device.is_some());
+            || devices.any(|it| it.host_device.is_some());
         self.repair_at = is_used.then(|| self.context.clock.next_tick(REPAIR_INTERVAL));
         // The hooks run on this thread too, so their errors cannot change in between.
         self.status.send_if_changed(Status {

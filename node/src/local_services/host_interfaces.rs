@@ -8,11 +8,8 @@ use super::netlink::{Netlink, Veth};
 
 /// Creates or repairs the pair of `device`, if it is a host interface.
 pub(super) async fn ensure(device: &DeviceInterface) -> Result<()> {
-    let Some((inner, network)) = device
-        .host_device
-        .as_deref()
-        .zip(device.network_interfaces.first())
-    else {
+    let network = device.network_interfaces.first();
+    let Some((inner, network)) = device.host_device.as_deref().zip(network) else {
         return Ok(());
     };
     let addresses = network

@@ -36,11 +36,9 @@ pub(super) fn check(services: &HostServices, has_hooks: bool) -> BTreeMap<String
             HostServiceType::Ntp => "ntp",
             HostServiceType::Custom => "custom",
         };
+        let ports = tables.entry(table).or_insert_with(|| open_ports(table));
         let listener = Listener {
-            is_open: tables
-                .entry(table)
-                .or_insert_with(|| open_ports(table))
-                .contains(&port),
+            is_open: ports.contains(&port),
             may_follow_role: has_hooks && kind != HostServiceType::Ssh,
         };
         found.insert(format!("{name} ({table} {port})"), listener);
@@ -52,12 +50,8 @@ fn open_ports(table: &str) -> BTreeSet<u16> {
     let state = if table == "tcp" { LISTEN } else { UNCONNECTED };
     let files =
         ["", "6"].map(|family| File::open(format!("/proc/thread-self/net/{table}{family}")));
-    let lines = files.into_iter().flatten().flat_map(|it| {
-        BufReader::new(it)
-            .lines()
-            .map_while(Result::ok)
-            .take(MAX_SOCKETS)
-    });
+    let readers = files.into_iter().flatten().map(BufReader::new);
+    let lines = readers.flat_map(|it| it.lines().map_while(Result::ok).take(MAX_SOCKETS));
     lines.filter_map(|line| open_port(&line, state)).collect()
 }
 

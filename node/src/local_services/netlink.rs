@@ -60,12 +60,8 @@ impl Netlink {
             let pair = LinkVeth::new(veth.inner, veth.outer)
                 .address(MacAddr::PUNT_INTERFACE.0.to_vec())
                 .arp(!veth.is_internal);
-            self.handle
-                .link()
-                .add(pair.build())
-                .execute()
-                .await
-                .context("cannot create the veth pair")?;
+            let request = self.handle.link().add(pair.build()).execute();
+            request.await.context("cannot create the veth pair")?;
             set_ipv6(veth.outer, "disable_ipv6", "1")?;
             set_ipv6(veth.inner, "accept_ra", "0")?;
             set_ipv6(veth.inner, "disable_ipv6", "0")?;
@@ -73,12 +69,8 @@ impl Netlink {
         let ends = [if_nametoindex(veth.inner)?, if_nametoindex(veth.outer)?];
         for index in ends {
             let link = LinkUnspec::new_with_index(index).mtu(veth.mtu.into()).up();
-            self.handle
-                .link()
-                .set(link.build())
-                .execute()
-                .await
-                .context("cannot set the device up")?;
+            let request = self.handle.link().set(link.build()).execute();
+            request.await.context("cannot set the device up")?;
         }
         self.set_addresses(ends[0], veth).await?;
         Ok(ends)
@@ -89,32 +81,21 @@ impl Netlink {
         let Ok(index) = if_nametoindex(name) else {
             return Ok(());
         };
-        self.handle
-            .link()
-            .del(index)
-            .execute()
-            .await
-            .with_context(|| format!("cannot delete {name}"))
+        let deleted = self.handle.link().del(index).execute().await;
+        deleted.with_context(|| format!("cannot delete {name}"))
     }
 
     async fn set_addresses(&self, index: u32, veth: &Veth<'_>) -> Result<()> {
         let addresses = self.handle.address();
-        let present: Vec<_> = addresses
-            .get()
-            .set_link_index_filter(index)
-            .execute()
-            .try_collect()
-            .await?;
+        let request = addresses.get().set_link_index_filter(index);
+        let present: Vec<_> = request.execute().try_collect().await?;
         let mut missing = veth.addresses.clone();
         for message in present {
             if let Some(net) = configured_address(&message)
                 && !missing.remove(&net)
             {
-                addresses
-                    .del(message)
-                    .execute()
-                    .await
-                    .with_context(|| format!("cannot remove address {net}"))?;
+                let removed = addresses.del(message).execute().await;
+                removed.with_context(|| format!("cannot remove address {net}"))?;
             }
         }
         for net in missing {
@@ -126,14 +107,11 @@ impl Netlink {
             } else if veth.is_internal {
                 let mut deprecated = CacheInfo::default();
                 deprecated.ifa_valid = u32::MAX;
-                message
-                    .attributes
-                    .push(AddressAttribute::CacheInfo(deprecated));
+                let attribute = AddressAttribute::CacheInfo(deprecated);
+                message.attributes.push(attribute);
             }
-            request
-                .execute()
-                .await
-                .with_context(|| format!("cannot add address {net}"))?;
+            let added = request.execute().await;
+            added.with_context(|| format!("cannot add address {net}"))?;
         }
         Ok(())
     }
@@ -199,9 +177,8 @@ fn configured_address(message: &AddressMessage) -> Option<IpNet> {
             return None;
         };
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        IpNet::new(ip, message.header.prefix_len)
-            .ok()
-            .filter(|_| !is_link_local)
+        let net = IpNet::new(ip, message.header.prefix_len).ok();
+        net.filter(|_| !is_link_local)
     })
 }
 

@@ -39,37 +39,24 @@ impl ServiceLink {
             self.socket = None;
             return delete().await;
         }
-        let addresses = self
-            .map
-            .to_router
-            .keys()
-            .copied()
-            .map(IpNet::from)
-            .collect();
+        let internal = self.map.to_router.keys().copied();
         let veth = Veth {
             inner: DEVICE,
             outer: PEER,
             mtu: MTU,
-            addresses,
+            addresses: internal.map(IpNet::from).collect(),
             is_internal: true,
         };
         let (netlink, mtu) = (Netlink::open()?, self.services.mtu);
         let [inner, outer] = netlink.ensure_veth(&veth).await?;
-        if self
-            .socket
-            .as_ref()
-            .is_none_or(|(index, _)| *index != outer)
-        {
-            self.socket = Some((
-                outer,
-                PuntSocket::open(outer).context("cannot open a packet socket")?,
-            ));
+        if self.socket.as_ref().is_none_or(|it| it.0 != outer) {
+            let socket = PuntSocket::open(outer).context("cannot open a packet socket")?;
+            self.socket = Some((outer, socket));
         }
         for prefix in HostService::INTERNAL_PREFIXES {
             if veth.addresses.iter().any(|it| prefix.contains(it)) {
-                netlink
-                    .route_source(prefix, inner, mtu, mtu != self.route_mtu)
-                    .await?;
+                let replace = mtu != self.route_mtu;
+                netlink.route_source(prefix, inner, mtu, replace).await?;
             }
         }
         self.route_mtu = mtu;
@@ -99,12 +86,8 @@ impl ServiceLink {
                 return;
             };
             // Daemons such as Avahi send to multicast groups on every device.
-            let Some(&source) = self
-                .map
-                .to_router
-                .get(&ip.src)
-                .filter(|_| !ip.dst.is_multicast())
-            else {
+            let source = self.map.to_router.get(&ip.src);
+            let Some(&source) = source.filter(|_| !ip.dst.is_multicast()) else {
                 return;
             };
             let mut flow = flow_of(&ip);

@@ -33,10 +33,8 @@ impl Commits {
         let (state, now) = (ctx.cluster.control.state(), ctx.clock.now());
         let before = std::mem::take(&mut self.known);
         // A full journal has dropped the events of earlier commits.
-        let oldest_ms = journal
-            .entries()
-            .nth_back(Journal::CAPACITY - 1)
-            .map_or(0, |it| it.unix_ms);
+        let oldest = journal.entries().nth_back(Journal::CAPACITY - 1);
+        let oldest_ms = oldest.map_or(0, |it| it.unix_ms);
         for record in state.history().iter() {
             let id @ (revision, unix_ms) = (record.revision.0, record.at_unix_ms);
             self.known.insert(id);
@@ -50,10 +48,8 @@ impl Commits {
             }
         }
         self.pending.retain(|it| {
-            !journal
-                .entries()
-                .rev()
-                .any(|entry| entry.is_commit(it.revision, it.unix_ms))
+            let mut entries = journal.entries().rev();
+            !entries.any(|entry| entry.is_commit(it.revision, it.unix_ms))
         });
         let defers = ctx.site.peer().is_some_and(|peer| {
             peer.name.as_str() < ctx.site.node.as_str() && ctx.is_reachable(peer.name.as_str())

@@ -41,23 +41,16 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
     found.check_routing();
     found.check_api_sessions();
     if ctx.records.store_stats.get().is_dropping {
-        found.add_node_condition(
-            "metrics-dropped",
-            "",
-            "metric samples are being dropped".to_owned(),
-        );
+        let message = "metric samples are being dropped".to_owned();
+        found.add_node("metrics-dropped", "", message);
     }
     let committed = ctx.cluster.control.state();
     if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
-        let (revision, until) = (
-            committed.revision().0.to_string(),
-            cli::date_line(until_unix_ms),
-        );
-        found.add_router_condition(
-            "unconfirmed-commit",
-            &revision,
-            crate::configuration::confirm::alarm_message(&ctx.running.get(), &revision, &until),
-        );
+        let revision = committed.revision().0.to_string();
+        let until = cli::date_line(until_unix_ms);
+        let message =
+            crate::configuration::confirm::alarm_message(&ctx.running.get(), &revision, &until);
+        found.add_router("unconfirmed-commit", &revision, message);
     }
     found.all
 }
@@ -77,23 +70,15 @@ fn member_conditions(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static s
     if let [(one, its), (other, theirs)] = versions.collect::<Vec<_>>()[..]
         && its != theirs
     {
-        found.push((
-            "version",
-            "",
-            format!("node {one} runs version {its}, node {other} {theirs}"),
-        ));
+        let message = format!("node {one} runs version {its}, node {other} {theirs}");
+        found.push(("version", "", message));
     }
     for member in members {
-        if let Some(until) = member
-            .valid_until_unix_ms
-            .filter(|it| *it < unix_ms + millis(EXPIRY_WARNING))
-        {
-            let message = format!(
-                "the certificate of {} is valid until {}",
-                member.name,
-                cli::date_line(until)
-            );
-            found.push(("certificate", &member.name, message));
+        let expiry = member.valid_until_unix_ms;
+        if let Some(until) = expiry.filter(|it| *it < unix_ms + millis(EXPIRY_WARNING)) {
+            let (name, until) = (&member.name, cli::date_line(until));
+            let message = format!("the certificate of {name} is valid until {until}");
+            found.push(("certificate", name, message));
         }
     }
     found
@@ -105,12 +90,7 @@ struct ConditionList<'a> {
 }
 
 impl ConditionList<'_> {
-    fn add_router_condition(
-        &mut self,
-        kind: &str,
-        subject: &str,
-        message: String,
-    ) -> &mut Condition {
+    fn add_router(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
         let key = AlarmKey {
             kind: kind.to_owned(),
             node: None,
@@ -132,17 +112,14 @@ impl ConditionList<'_> {
             .router(&ctx.site.router)
             .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
         if alone > 0 && is_wanted && ctx.site.peer().is_some() {
-            self.add_node_condition(
-                "api-sessions-unreplicated",
-                "",
-                "recoverable WebSocket sessions are on this node only".to_owned(),
-            );
+            let message = "recoverable WebSocket sessions are on this node only".to_owned();
+            self.add_node("api-sessions-unreplicated", "", message);
         }
     }
 
-    fn add_node_condition(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+    fn add_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
         let node = self.ctx.site.node.clone();
-        let condition = self.add_router_condition(kind, subject, message);
+        let condition = self.add_router(kind, subject, message);
         condition.key.node = Some(node);
         condition
     }
@@ -161,16 +138,14 @@ impl ConditionList<'_> {
         }
         // A missing peer is not an alarm on a single-node router.
         let is_alone = self.ctx.site.peer().is_none();
-        for failed in failed
-            .into_iter()
-            .filter(|it| it.check != Check::Maintenance && !(is_alone && it.check == Check::Peer))
-        {
+        failed
+            .retain(|it| it.check != Check::Maintenance && !(is_alone && it.check == Check::Peer));
+        for failed in failed {
             let kind = failed.check.as_str();
             match self.all.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
-                    self.add_router_condition(kind, "", failed.found).next_step =
-                        Some(failed.next_step);
+                    self.add_router(kind, "", failed.found).next_step = Some(failed.next_step);
                 }
             }
         }
@@ -188,28 +163,22 @@ impl ConditionList<'_> {
                 let message = format!("{report}; node {node} released {group} {at}");
                 // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.add_router_condition("dual-active", &time, message);
+                self.add_router("dual-active", &time, message);
             }
             // Skip this if the peer is down, which has its own alarm.
             let is_there = status.peer.is_some() || ctx.site.peer().is_none();
-            for other in status
-                .neighbors
-                .iter()
-                .filter(|it| it.is_other_router && is_there)
-            {
-                if other
-                    .bfd
-                    .is_none_or(|bfd| bfd.state != types::bfd::State::Up)
-                {
+            let routers = status.neighbors.iter().filter(|it| it.is_other_router);
+            for other in routers.filter(|_| is_there) {
+                if other.bfd.is_none_or(|it| it.state != types::bfd::State::Up) {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.add_node_condition("other-router-bfd", &other.device, message);
+                    self.add_node("other-router-bfd", &other.device, message);
                 }
             }
             let outlook = placement.get().next_action;
             if matches!(outlook, NextAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.add_router_condition("role-held", group, message);
+                self.add_router("role-held", group, message);
             }
             if matches!(
                 outlook,
@@ -218,37 +187,27 @@ impl ConditionList<'_> {
                     | NextAction::AwaitOperator
                     | NextAction::AwaitWindow
             ) {
-                self.add_router_condition(
-                    "revert-pending",
-                    group,
-                    format!("{group} is on node {node}: {outlook}"),
-                );
+                let message = format!("{group} is on node {node}: {outlook}");
+                self.add_router("revert-pending", group, message);
             }
         }
     }
 
     fn check_load(&mut self) {
-        let (load, host, waiting) = {
-            let stats = self.ctx.thread_stats.get();
-            let delays = stats
-                .threads
-                .values()
-                .filter_map(|it| Some(it.tasks?.delay_us));
-            (stats.load, stats.host, delays.fold(0.0, f64::max))
-        };
+        let stats = self.ctx.thread_stats.get();
+        let queues = stats.threads.values().filter_map(|it| it.tasks);
+        let waiting = queues.map(|it| it.delay_us).fold(0.0, f64::max);
+        let (load, host) = (stats.load, stats.host);
         if load.average_alarm.raised_for().is_some() {
             let message = format!(
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
                 load.average, load.busiest
             );
-            self.add_node_condition("session-processing", "", message);
+            self.add_node("session-processing", "", message);
         }
         if load.busiest_alarm.raised_for().is_some() {
-            self.add_node_condition(
-                "session-processing-thread",
-                "",
-                format!("one session processor is {:.0} % busy", load.busiest),
-            );
+            let message = format!("one session processor is {:.0} % busy", load.busiest);
+            self.add_node("session-processing-thread", "", message);
         }
         for (kind, what, percent, (trigger, clear)) in [
             ("memory", "memory", host.memory, MEMORY_THRESHOLDS),
@@ -256,12 +215,8 @@ impl ConditionList<'_> {
         ] {
             let read = percent.map(|percent| (percent, Reading::of(percent, trigger, clear)));
             if let Some((percent, reading)) = read.filter(|(_, reading)| *reading != Reading::Low) {
-                self.add_node_condition(
-                    kind,
-                    "",
-                    format!("{percent:.0} % of the machine's {what} in use"),
-                )
-                .reading = reading;
+                let message = format!("{percent:.0} % of the machine's {what} in use");
+                self.add_node(kind, "", message).reading = reading;
             }
         }
     }
@@ -269,15 +224,12 @@ impl ConditionList<'_> {
     /// Adds a condition for each nearly full table. The tables are equal on both nodes, so the alarm is router-wide.
     fn check_tables(&mut self) {
         for table in table_usage(self.ctx) {
-            let reading = Reading::of(table.percent(), TABLE_THRESHOLDS.0, TABLE_THRESHOLDS.1);
+            let percent = table.percent();
+            let reading = Reading::of(percent, TABLE_THRESHOLDS.0, TABLE_THRESHOLDS.1);
             if reading != Reading::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
-                let message = format!(
-                    "table {name} is {:.0} % full: {used} of {limit}",
-                    table.percent()
-                );
-                self.add_router_condition("table-full", name, message)
-                    .reading = reading;
+                let message = format!("table {name} is {percent:.0} % full: {used} of {limit}");
+                self.add_router("table-full", name, message).reading = reading;
             }
         }
     }
@@ -285,64 +237,45 @@ impl ConditionList<'_> {
     fn check_members(&mut self) {
         let members = answer_members(self.ctx).members;
         for (kind, subject, message) in member_conditions(&members, self.ctx.clock.unix_millis()) {
-            self.add_router_condition(kind, subject, message);
+            self.add_router(kind, subject, message);
         }
     }
 
     fn check_services(&mut self) {
         let report = self.ctx.services.get();
         for fault in &report.faults {
-            let is_of_router = super::services::OF_ROUTER.contains(&fault.kind.as_str());
-            let add = if is_of_router {
-                Self::add_router_condition
+            let (kind, message) = (fault.kind.as_str(), fault.message.clone());
+            if super::services::OF_ROUTER.contains(&kind) {
+                self.add_router(kind, &fault.subject, message);
             } else {
-                Self::add_node_condition
-            };
-            add(self, &fault.kind, &fault.subject, fault.message.clone());
+                self.add_node(kind, &fault.subject, message);
+            }
         }
     }
 
     fn check_interfaces(&mut self) {
         for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
-                self.add_node_condition(
-                    "interface-disabled",
-                    &it.name,
-                    format!("interface {} is administratively down", it.name),
-                );
+                let message = format!("interface {} is administratively down", it.name);
+                self.add_node("interface-disabled", &it.name, message);
             } else if it.oper != "up" {
-                self.add_node_condition(
-                    "interface-down",
-                    &it.name,
-                    format!("interface {} is operationally down", it.name),
-                );
+                let message = format!("interface {} is operationally down", it.name);
+                self.add_node("interface-down", &it.name, message);
             }
         }
     }
 
     fn check_routing(&mut self) {
         let routing = answer_routing(self.ctx);
-        for it in routing
-            .bgp_neighbors
-            .iter()
-            .filter(|it| !is_established(it))
-        {
-            self.add_router_condition(
-                "bgp-neighbor-down",
-                &it.address,
-                format!("BGP neighbour {} is not established", it.address),
-            );
+        let neighbors = routing.bgp_neighbors.iter();
+        for it in neighbors.filter(|it| !is_established(it)) {
+            let message = format!("BGP neighbour {} is not established", it.address);
+            self.add_router("bgp-neighbor-down", &it.address, message);
         }
-        for it in routing
-            .daemons
-            .iter()
-            .filter(|it| it.process_id.is_none() && it.failures > 0)
-        {
-            self.add_node_condition(
-                "process-exited",
-                &it.name,
-                format!("{} has exited unexpectedly", it.name),
-            );
+        let daemons = routing.daemons.iter();
+        for it in daemons.filter(|it| it.process_id.is_none() && it.failures > 0) {
+            let message = format!("{} has exited unexpectedly", it.name);
+            self.add_node("process-exited", &it.name, message);
         }
     }
 }

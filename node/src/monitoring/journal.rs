@@ -199,10 +199,8 @@ impl JournalActor {
         let lag = streams.get(JournalStream::LABEL).map(|it| it.lag(now));
         let is_current = lag.unwrap_or_default() + UNREACHABLE_AFTER < PEER_STALE_AFTER;
         let peer = view.site.peer().filter(|_| is_current);
-        let (peer, old) = (
-            peer.as_ref().map(|it| it.name.as_str()),
-            self.snapshot.get(),
-        );
+        let peer = peer.as_ref().map(|it| it.name.as_str());
+        let old = self.snapshot.get();
         for payload in self.evaluator.evaluate(&conditions, &old.view, peer, now) {
             if let EntryPayload::Holds { key, message } = &payload {
                 tracing::info!(

@@ -43,11 +43,8 @@ impl PeerLosses {
         }
         self.0.retain(|name, _| counts.contains_key(name));
         let note = |(name, counts): (&Name, LossCounts)| {
-            let [back, lost] = self
-                .0
-                .entry(name.clone())
-                .or_default()
-                .update(counts, now)?;
+            let state = self.0.entry(name.clone()).or_default();
+            let [back, lost] = state.update(counts, now)?;
             let text = format!(
                 "peer {name} has lost sessions: {back} recovered, {lost} without an answer"
             );
@@ -58,10 +55,8 @@ impl PeerLosses {
 
     pub(super) fn conditions(&self) -> impl Iterator<Item = Condition> {
         let (often, minutes) = (ALARM_THRESHOLD.0, ALARM_THRESHOLD.1.as_secs() / 60);
-        let peers = self
-            .0
-            .iter()
-            .filter(move |(_, it)| it.losses.len() >= often);
+        let peers = self.0.iter();
+        let peers = peers.filter(move |(_, it)| it.losses.len() >= often);
         peers.map(move |(name, _)| Condition {
             key: AlarmKey {
                 kind: "peer-loses-sessions".to_owned(),

@@ -85,10 +85,8 @@ impl Actor for ServiceMonitor {
             self.poll_at = self.view.clock.next_tick(POLL_INTERVAL);
         }
         let health = self.view.verdict.get();
-        let peer = health
-            .pair
-            .as_ref()
-            .and_then(|it| it.peer.as_ref()?.report.as_ref());
+        let pair = health.pair.as_ref();
+        let peer = pair.and_then(|it| it.peer.as_ref()?.report.as_ref());
         self.dhcp_and_dns();
         self.inherit(peer, now);
         self.resolvers_after_outage(peer, now);
@@ -97,9 +95,8 @@ impl Actor for ServiceMonitor {
         self.uplinks();
         self.peers();
         self.management();
-        self.report
-            .faults
-            .extend(stall_faults(&self.view.actors.health(now)));
+        let stalls = stall_faults(&self.view.actors.health(now));
+        self.report.faults.extend(stalls);
         let mut report = std::mem::take(&mut self.report);
         report.faults.sort_by_key(|it| std::cmp::Reverse(it.impact));
         self.view.services.send_if_changed(report);
@@ -108,10 +105,8 @@ impl Actor for ServiceMonitor {
 
 fn fault(impact: Impact, kind: &str, subject: &str, message: String) -> ServiceFault {
     // The next step of a check continues a line, whereas that of an alarm is a sentence.
-    let mut next_step = AlarmDefinition::of(kind)
-        .next_step
-        .trim_end_matches('.')
-        .to_owned();
+    let sentence = &AlarmDefinition::of(kind).next_step;
+    let mut next_step = sentence.trim_end_matches('.').to_owned();
     if let Some(first) = next_step.get_mut(..1) {
         first.make_ascii_lowercase();
     }
@@ -155,9 +150,8 @@ impl ServiceMonitor {
     }
 
     fn add(&mut self, impact: Impact, kind: &str, subject: &str, message: String) {
-        self.report
-            .faults
-            .push(fault(impact, kind, subject, message));
+        let fault = fault(impact, kind, subject, message);
+        self.report.faults.push(fault);
     }
 
     fn dhcp_and_dns(&mut self) {
@@ -213,12 +207,8 @@ impl ServiceMonitor {
     fn host(&mut self, peer: Option<&NodeFacts>) {
         let status = self.view.local_services.cloned();
         for (device, error) in &status.device_errors {
-            self.add(
-                Impact::Auxiliary,
-                "host-link-failed",
-                device,
-                format!("device {device}: {error}"),
-            );
+            let message = format!("device {device}: {error}");
+            self.add(Impact::Auxiliary, "host-link-failed", device, message);
         }
         for (group, error) in status.hook_errors {
             self.add(Impact::Warning, "hook-failed", &group, error);
@@ -239,12 +229,8 @@ impl ServiceMonitor {
                 } else {
                     Impact::Auxiliary
                 };
-                self.add(
-                    impact,
-                    "host-service-down",
-                    &name,
-                    format!("no program listens for host-service {name}"),
-                );
+                let message = format!("no program listens for host-service {name}");
+                self.add(impact, "host-service-down", &name, message);
             }
         }
     }
@@ -267,12 +253,8 @@ impl ServiceMonitor {
         for hop in next_hops.dead.intersection(&next_hops.probed) {
             let (gateway, interface) = (hop.neighbor, self.view.interface_name(hop.interface));
             let subject = format!("{gateway} on {}", hop.interface);
-            self.add(
-                impact,
-                "gateway-down",
-                &subject,
-                format!("gateway {gateway} fails its probes on {interface}"),
-            );
+            let message = format!("gateway {gateway} fails its probes on {interface}");
+            self.add(impact, "gateway-down", &subject, message);
         }
         for (subject, message) in failed_paths(&self.view) {
             self.add(impact, "service-path-down", &subject, message);
@@ -287,45 +269,27 @@ impl ServiceMonitor {
         }
         for (peer, paths) in by_peer {
             if paths.iter().all(|it| it.status != "up") {
-                self.add(
-                    Impact::Shared,
-                    "peer-unreachable",
-                    peer,
-                    format!("peer {peer} is not reachable"),
-                );
+                let message = format!("peer {peer} is not reachable");
+                self.add(Impact::Shared, "peer-unreachable", peer, message);
                 continue;
             }
             for it in paths.iter().filter(|it| it.status != "up") {
                 let path = format!("{} by {}", it.destination, it.interface);
-                self.add(
-                    Impact::Warning,
-                    "peer-path-down",
-                    &path,
-                    format!("the path to peer {peer} at {path} is {}", it.status),
-                );
+                let message = format!("the path to peer {peer} at {path} is {}", it.status);
+                self.add(Impact::Warning, "peer-path-down", &path, message);
             }
         }
     }
 
     fn management(&mut self) {
         if let Some(why) = self.view.web.error() {
-            self.add(
-                Impact::Shared,
-                "api-unavailable",
-                "",
-                format!(
-                    "the API is not served on node {}: {why}",
-                    self.view.site.node
-                ),
-            );
+            let node = &self.view.site.node;
+            let message = format!("the API is not served on node {node}: {why}");
+            self.add(Impact::Shared, "api-unavailable", "", message);
         }
         if let Some(why) = self.view.exporter.error() {
-            self.add(
-                Impact::Warning,
-                "collector-unreachable",
-                "",
-                format!("cannot export telemetry to the collector: {why}"),
-            );
+            let message = format!("cannot export telemetry to the collector: {why}");
+            self.add(Impact::Warning, "collector-unreachable", "", message);
         }
     }
 }

@@ -26,18 +26,18 @@ impl StateTracker {
             .into_iter()
             .map(|(seen, change)| (seen, Some(change)));
         let others = routing_states(ctx).into_iter().map(|seen| (seen, None));
-        let (before, mut news) = (std::mem::take(&mut self.0), Vec::new());
-        for ((topic, thing, state), change) in others.chain(of_pair) {
-            if before.get(&thing) != Some(&state) {
-                let note = EventNote::new(topic, &format!("{thing} {state}"));
-                news.push(match change {
+        let (before, mut events) = (std::mem::take(&mut self.0), Vec::new());
+        for ((topic, object, state), change) in others.chain(of_pair) {
+            if before.get(&object) != Some(&state) {
+                let note = EventNote::new(topic, &format!("{object} {state}"));
+                events.push(match change {
                     Some(change) => EntryPayload::Changed(note, change),
                     None => EntryPayload::Noted(note),
                 });
             }
-            self.0.insert(thing, state);
+            self.0.insert(object, state);
         }
-        news
+        events
     }
 }
 
@@ -45,20 +45,14 @@ impl StateTracker {
 fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, Change)> {
     let mut all = Vec::new();
     for it in answer_interfaces(ctx).interfaces {
-        let seen = (
-            Topic::System,
-            format!("interface {}", it.name),
-            format!("is {}", it.oper),
-        );
-        let (name, oper, down_for_ms) = (it.name, it.oper, None);
-        all.push((
-            seen,
-            Change::Link {
-                name,
-                oper,
-                down_for_ms,
-            },
-        ));
+        let object = format!("interface {}", it.name);
+        let seen = (Topic::System, object, format!("is {}", it.oper));
+        let change = Change::Link {
+            name: it.name,
+            oper: it.oper,
+            down_for_ms: None,
+        };
+        all.push((seen, change));
     }
     if let Some(peer) = ctx.site.peer().map(|it| it.name.to_string()) {
         let answers = ctx.is_reachable(&peer);
@@ -71,10 +65,8 @@ fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, Change)> {
         all.push((seen, Change::Peer { peer, answers }));
     }
     for status in [ctx.cluster.control.status(), ctx.cluster.state.status()] {
-        let (group, leader) = (
-            status.group.to_string(),
-            status.leader.map(|id| ctx.site.name(id)),
-        );
+        let group = status.group.to_string();
+        let leader = status.leader.map(|id| ctx.site.name(id));
         let state = format!("is led by {}", leader.as_deref().unwrap_or("nobody"));
         let seen = (Topic::Ha, format!("the {group} group"), state);
         all.push((seen, Change::Leader { group, leader }));
@@ -98,25 +90,22 @@ fn routing_states(ctx: &NodeView) -> Vec<ObservedState> {
         } else {
             "is down"
         };
-        all.push((
-            Topic::Routing,
-            format!("BGP neighbour {}", it.address),
-            state.to_owned(),
-        ));
+        let object = format!("BGP neighbour {}", it.address);
+        all.push((Topic::Routing, object, state.to_owned()));
     }
     for it in routing.ospf_neighbors {
-        let thing = format!(
+        let object = format!(
             "OSPFv{} neighbour {} on {}",
             it.version, it.router_id, it.interface
         );
-        all.push((Topic::Routing, thing, format!("is {}", it.state)));
+        all.push((Topic::Routing, object, format!("is {}", it.state)));
     }
     for it in answer_peers(ctx).paths {
-        let thing = format!(
+        let object = format!(
             "{PEER_PATH_PREFIX} {} at {} by {}",
             it.peer, it.destination, it.interface
         );
-        all.push((Topic::Routing, thing, format!("is {}", it.status)));
+        all.push((Topic::Routing, object, format!("is {}", it.status)));
     }
     all
 }

@@ -61,7 +61,6 @@ impl Request {
     }
 }
 
-/// A versioned request or response.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Envelope<T>(pub(crate) T);
 
@@ -85,7 +84,6 @@ pub(crate) fn is_reachable(cluster: &Cluster, name: &str) -> bool {
     heard_ago.is_some_and(|ago| ago < UNREACHABLE_AFTER)
 }
 
-/// Sends requests to the peer node.
 #[derive(Clone)]
 pub(crate) struct PeerClient {
     pub(crate) site: NodeIdentity,
@@ -105,17 +103,12 @@ impl PeerClient {
         timeout: Duration,
     ) -> Result<T, RpcFailure> {
         let span = request.span("client");
-        let (Some(peer), Some(rpc), Some(request)) = (
-            self.reachable_peer(),
-            &self.cluster.peer_rpc,
-            encode(request),
-        ) else {
+        let (peer, rpc) = (self.reachable_peer(), &self.cluster.peer_rpc);
+        let (Some(peer), Some(rpc), Some(request)) = (peer, rpc, encode(request)) else {
             return Err(RpcFailure::NotSent("the peer is unreachable".to_owned()));
         };
-        let reply = rpc
-            .call(peer.id, request.into(), timeout)
-            .instrument(span)
-            .await?;
+        let call = rpc.call(peer.id, request.into(), timeout);
+        let reply = call.instrument(span).await?;
         let Envelope(reply) =
             Envelope::decode(&reply).map_err(|error| RpcFailure::Broken(error.to_string()))?;
         Ok(reply)

@@ -46,24 +46,18 @@ impl Versioned for StatusMessage {
             extensions::put(out, VIRTUAL_MAC_BLOCKED, devices.as_bytes());
         }
         if !faults.failed_paths.is_empty() {
-            let ids: Vec<_> = faults
-                .failed_paths
-                .iter()
-                .flat_map(|it| it.to_be_bytes())
-                .collect();
-            extensions::put(out, FAILED_PATHS, &ids);
+            let ids = faults.failed_paths.iter().flat_map(|it| it.to_be_bytes());
+            extensions::put(out, FAILED_PATHS, &ids.collect::<Vec<_>>());
         }
-        if let Some(Ok(bytes)) = faults
-            .measured
-            .clone()
-            .map(|it| MeasurementsExtension(it).encode())
-        {
+        let measured = faults.measured.clone().map(MeasurementsExtension);
+        if let Some(Ok(bytes)) = measured.map(|it| it.encode()) {
             extensions::put(out, MEASUREMENTS, &bytes);
         }
     }
 
     fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
         let (ids, _) = fields.get(FAILED_PATHS).unwrap_or_default().as_chunks();
+        let text = |tag| Some(String::from_utf8_lossy(fields.get(tag)?).into_owned());
         self.0.facts.traffic = ha::verdict::TrafficFaults {
             measured: fields
                 .get(MEASUREMENTS)
@@ -71,18 +65,13 @@ impl Versioned for StatusMessage {
             failed_paths: ids.iter().copied().map(u64::from_be_bytes).collect(),
             nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
             table_full: fields.get(TABLE_FULL).is_some(),
-            virtual_mac_blocked: fields
-                .get(VIRTUAL_MAC_BLOCKED)
-                .map(|it| String::from_utf8_lossy(it).into_owned()),
-            no_next_hop: fields
-                .get(NO_NEXT_HOP)
-                .map(|it| String::from_utf8_lossy(it).into_owned()),
+            virtual_mac_blocked: text(VIRTUAL_MAC_BLOCKED),
+            no_next_hop: text(NO_NEXT_HOP),
         };
         Ok(())
     }
 }
 
-/// Sends `report` to the peer as this node's status message.
 pub(crate) fn send(cluster: &raft::StateGroup, report: StatusReport) {
     match StatusMessage(report).encode() {
         Ok(bytes) => cluster.post_status_message(bytes),

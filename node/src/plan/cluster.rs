@@ -10,17 +10,13 @@ use raft::{
 
 /// The cluster as `node.toml` describes it.
 pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
+    let addresses = bootstrap.local_member().map(|it| it.addresses.clone());
     ClusterPlan {
         cluster_id: bootstrap.cluster.to_string(),
         local_id: bootstrap.local,
         members: bootstrap.members.iter().map(member).collect(),
         membership_version: bootstrap.membership_version,
-        listen: Listen::Addresses(
-            bootstrap
-                .local_member()
-                .map(|local| local.addresses.clone())
-                .unwrap_or_default(),
-        ),
+        listen: Listen::Addresses(addresses.unwrap_or_default()),
         data_dir: bootstrap.data_directory.clone(),
         store: match bootstrap.store {
             StoreChoice::Sled => StoreKind::Sled,
@@ -69,12 +65,8 @@ fn check_applicant(applicant: &Applicant<'_>) -> Result<(), String> {
     };
     let valid = config::load(text)
         .map_err(|_| "the running configuration cannot be read by this version".to_owned())?;
-    let nodes = valid.router(router).map(|router| &router.nodes);
-    let nodes: Vec<_> = nodes
-        .into_iter()
-        .flatten()
-        .map(|node| node.name.as_str())
-        .collect();
+    let nodes = valid.router(router).into_iter().flat_map(|it| &it.nodes);
+    let nodes: Vec<_> = nodes.map(|node| node.name.as_str()).collect();
     match applicant.kind {
         raft::MemberKind::Node if !nodes.contains(name) => Err(format!(
             "router {router} has no node {name}, it has {}: join as one of them, or have {name} committed first",

@@ -79,16 +79,12 @@ impl<'a> Compiler<'a> {
             RateScope::Rule => RateLimit::shared,
             RateScope::Source => RateLimit::per_source,
         });
-        let (conditions, definition) = (&from.conditions, format!("{:?}", from.conditions));
+        let definition = format!("{:?}", from.conditions);
+        let conditions = self.flow_match(&from.conditions);
         to::FirewallRule {
             log: from.log,
             limit: limit.map(Arc::new),
-            ..to::FirewallRule::new(
-                from.number,
-                action,
-                self.flow_match(conditions),
-                &definition,
-            )
+            ..to::FirewallRule::new(from.number, action, conditions, &definition)
         }
     }
 
@@ -117,10 +113,8 @@ impl<'a> Compiler<'a> {
             let ports = ports.intersection(&(0, u16::MAX.into()).into());
             let with = |protocol| {
                 let base = transport_key(protocol, 0);
-                ports
-                    .ranges()
-                    .iter()
-                    .map(move |(first, last)| (base + first, base + last))
+                let ranges = ports.ranges().iter();
+                ranges.map(move |(first, last)| (base + first, base + last))
             };
             keys = keys.intersection(&with(Protocol::TCP).chain(with(Protocol::UDP)).collect());
         }
@@ -135,9 +129,8 @@ impl<'a> Compiler<'a> {
     /// A name that this router lacks gives an empty set.
     fn interfaces(&self, name: &Name) -> Vec<Arc<RangeSet>> {
         let named = self.router.all_interfaces().filter(|it| it.name == *name);
-        one(named
-            .map(|it| interface_key(Some(it.giid)))
-            .map(|it| (it, it)))
+        let keys = named.map(|it| interface_key(Some(it.giid)));
+        one(keys.map(|it| (it, it)))
     }
 
     fn addresses(&self, value: &Addresses) -> Vec<Arc<RangeSet>> {
@@ -235,11 +228,8 @@ pub(crate) fn own_addresses(router: &Router) -> RangeSet {
     let of_node = |node: &Node| {
         super::forwarding::interfaces_with_link_local(router, node, &GroupAssignment::default())
     };
-    let addresses = router
-        .nodes
-        .iter()
-        .flat_map(of_node)
-        .flat_map(|it| it.addresses);
+    let interfaces = router.nodes.iter().flat_map(of_node);
+    let addresses = interfaces.flat_map(|it| it.addresses);
     let ips = addresses.flat_map(|it| [Some(it.ip), it.utility]).flatten();
     ips.map(address_key).map(|it| (it, it)).collect()
 }

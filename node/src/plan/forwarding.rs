@@ -23,13 +23,10 @@ const RESERVED_CORES: usize = 2;
 /// Inputs of the data-plane plan that come from this process and node.toml instead of the configuration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProcessParams {
-    /// This node's member ID.
     pub(crate) node: NodeId,
     /// A random seed, different at each start.
     pub(crate) seed: u64,
-    /// The number of available CPU cores.
     pub(crate) cores: usize,
-    /// The packet I/O backend.
     pub(crate) port: PortChoice,
     /// Whether and how established sessions are offloaded to XDP or TC.
     pub(crate) fast_path: FastPathChoice,
@@ -130,11 +127,7 @@ pub(super) fn interfaces_with_link_local(
     grouping: &GroupAssignment,
 ) -> Vec<InterfacePlan> {
     let mut all: Vec<_> = interfaces(node, grouping).collect();
-    let networks = node
-        .device_interfaces
-        .iter()
-        .flat_map(|it| &it.network_interfaces);
-    let advertising: Vec<_> = networks
+    let advertising: Vec<_> = super::networks(node)
         .filter(|it| it.router_advertisement.is_some())
         .map(|it| it.giid)
         .collect();
@@ -142,21 +135,15 @@ pub(super) fn interfaces_with_link_local(
         .iter_mut()
         .filter(|it| router.protocols.is_some() || advertising.contains(&it.giid))
     {
-        let mut v6 = interface
-            .addresses
-            .iter()
-            .filter_map(|address| match address.ip {
-                IpAddr::V4(_) => None,
-                IpAddr::V6(ip) => Some(ip),
-            });
+        let addresses = interface.addresses.iter();
+        let mut v6 = addresses.filter_map(|address| match address.ip {
+            IpAddr::V4(_) => None,
+            IpAddr::V6(ip) => Some(ip),
+        });
         let lacks_one = !v6.clone().any(|ip| ip.is_unicast_link_local());
         if let Some(first) = v6.next().filter(|_| lacks_one) {
             let ip = Ipv6Addr::from_bits(0xfe80 << 112 | first.to_bits() & u128::from(u64::MAX));
-            interface.addresses.push(InterfaceAddress {
-                ip: ip.into(),
-                prefix_len: 64,
-                utility: None,
-            });
+            interface.addresses.push(link_local(ip));
         }
     }
     all
@@ -200,14 +187,17 @@ fn addresses(device: &DeviceInterface, network: &NetworkInterface) -> Vec<Interf
         }
     }
     if let Some(vrrp) = device.vrrp.filter(|_| has_v6 && !has_link_local) {
-        let ip = IpAddr::V6(vrrp::virtual_link_local(vrrp.vrid));
-        addresses.push(InterfaceAddress {
-            ip,
-            prefix_len: 64,
-            utility: None,
-        });
+        addresses.push(link_local(vrrp::virtual_link_local(vrrp.vrid)));
     }
     addresses
+}
+
+const fn link_local(ip: Ipv6Addr) -> InterfaceAddress {
+    InterfaceAddress {
+        ip: IpAddr::V6(ip),
+        prefix_len: 64,
+        utility: None,
+    }
 }
 
 #[cfg(test)]

@@ -36,31 +36,23 @@ impl HostServices {
             by_address: BTreeMap::new(),
             mtu: u16::MAX,
         };
-        for network in node
-            .device_interfaces
-            .iter()
-            .flat_map(|it| &it.network_interfaces)
-        {
+        for network in super::networks(node) {
             let Some(interface) = topology.by_giid(network.giid) else {
                 continue;
             };
             for entry in &network.host_services {
                 all.mtu = all.mtu.min(interface.plan.mtu);
+                let rules = entry.access.iter().map(policy::access);
                 let service = Service {
                     kind: entry.kind,
                     is_enabled: entry.is_enabled,
                     interface: network.giid,
                     transports: transports(entry, router.api.port),
-                    access: Access::new(
-                        entry.access.iter().map(policy::access).collect(),
-                        Scope::Private,
-                    ),
+                    access: Access::new(rules.collect(), Scope::Private),
                 };
-                let addresses = interface
-                    .plan
-                    .addresses
-                    .iter()
-                    .filter(|it| entry.address.is_none_or(|only| only == it.ip));
+                let addresses = interface.plan.addresses.iter();
+                let addresses =
+                    addresses.filter(|it| entry.address.is_none_or(|only| only == it.ip));
                 let ips = addresses.flat_map(|it| [Some(it.ip), it.utility]).flatten();
                 for ip in
                     ips.filter(|ip| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()))
@@ -97,10 +89,8 @@ impl HostServices {
     pub(crate) fn verdict(&self, candidate: &PuntCandidate<'_>) -> PuntVerdict {
         let (flow, port) = (flow_of(candidate.ip), candidate.ports.map(|(_, dst)| dst));
         let mut verdict = PuntVerdict::Ignore;
-        for service in self
-            .on(flow.dst.ip)
-            .filter(|it| candidate.is_local && it.covers(flow.protocol, port))
-        {
+        let services = self.on(flow.dst.ip);
+        for service in services.filter(|it| candidate.is_local && it.covers(flow.protocol, port)) {
             if service.interface != candidate.interface.giid {
                 if verdict == PuntVerdict::Ignore {
                     verdict = PuntVerdict::Deny;

@@ -14,10 +14,9 @@ use wire::membership::Sender;
 use super::policy;
 
 pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topology) -> Plan {
+    let memberships = router.membership_interfaces.iter();
     let mut plan = Plan {
-        links: router
-            .membership_interfaces
-            .iter()
+        links: memberships
             .filter_map(|it| Some(link(it, topology.by_giid(it.giid)?)))
             .collect(),
         pim: pim(router).map(|pim| PimPlan {
@@ -43,10 +42,8 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
 
 /// Whether `interface` has IGMP, MLD or PIM.
 pub(super) fn is_enabled(router: &Router, interface: Giid) -> bool {
-    router
-        .membership_interfaces
-        .iter()
-        .any(|it| it.giid == interface)
+    let mut memberships = router.membership_interfaces.iter();
+    memberships.any(|it| it.giid == interface)
         || pim(router).is_some_and(|pim| pim.interfaces.iter().any(|it| it.giid == interface))
 }
 
@@ -62,13 +59,10 @@ fn service(from: &valid::Service) -> Service {
     };
     let access =
         |rules: &[AccessPolicy]| Access::new(rules.iter().map(policy::access).collect(), scope);
+    let transports = from.transports.iter().flat_map(policy::transports);
     Service {
         name: from.name.clone(),
-        transports: from
-            .transports
-            .iter()
-            .flat_map(policy::transports)
-            .collect(),
+        transports: transports.collect(),
         senders: access(&from.multicast_senders),
         receivers: access(&from.access),
     }
@@ -83,13 +77,9 @@ fn link(from: &MembershipInterface, interface: &Interface) -> (Link, LinkPlan) {
         let ip = interface.mac.link_local().into();
         (ip, IpNet::new(ip, 10).into_iter().collect())
     } else {
-        (
-            Ipv4Addr::UNSPECIFIED.into(),
-            addresses
-                .clone()
-                .flat_map(|it| IpNet::new(it.ip, it.prefix_len))
-                .collect(),
-        )
+        let all = addresses.clone();
+        let subnets = all.flat_map(|it| IpNet::new(it.ip, it.prefix_len));
+        (Ipv4Addr::UNSPECIFIED.into(), subnets.collect())
     };
     let first = addresses.copied().next();
     let ip = first.map_or(fallback, |it| it.ip);

@@ -26,29 +26,19 @@ pub(super) fn compile(
     let mut public: BTreeSet<IpNet> = mappings.iter().map(|it| it.remote).collect();
     for service in services {
         if matches!(&service.route, Route::Hops(set) if set.has_target()) {
-            public.extend(
-                service
-                    .prefixes
-                    .iter()
-                    .filter(|it| it.network() == it.broadcast()),
-            );
+            let prefixes = service.prefixes.iter();
+            public.extend(prefixes.filter(|it| it.network() == it.broadcast()));
         }
     }
     let mut gateways = static_gateways(router);
     let mut rules = from_next_hops(services, &mut gateways);
     for interface in resolver.interfaces.values() {
         let entry = rules.entry(interface.giid).or_default();
-        entry.default_pool = interface
-            .egress_pool
-            .as_ref()
-            .and_then(|it| resolver.pools.get(it))
-            .cloned();
+        let pool = interface.egress_pool.as_ref();
+        entry.default_pool = pool.and_then(|it| resolver.pools.get(it)).cloned();
         entry.pools.extend(entry.default_pool.clone());
-        entry.gateways = interface
-            .addresses
-            .iter()
-            .filter_map(|it| it.gateway)
-            .collect();
+        let addresses = interface.addresses.iter();
+        entry.gateways = addresses.filter_map(|it| it.gateway).collect();
         let routers = gateways
             .iter()
             .filter(|(_, giid, _)| *giid == interface.giid);
@@ -82,26 +72,16 @@ fn from_next_hops(
         let Route::Hops(set) = &service.route else {
             continue;
         };
-        let length = service
-            .prefixes
-            .iter()
-            .map(IpNet::prefix_len)
-            .min()
-            .unwrap_or(u8::MAX);
-        for hop in set
-            .routes
-            .iter()
-            .flat_map(|it| it.next_hops.iter().flatten())
-        {
+        let lengths = service.prefixes.iter().map(IpNet::prefix_len);
+        let length = lengths.min().unwrap_or(u8::MAX);
+        let routes = set.routes.iter();
+        for hop in routes.flat_map(|it| it.next_hops.iter().flatten()) {
             let entry = rules.entry(hop.interface).or_default();
             entry.is_multi_wan |= length == 0 && set.routes.len() > 1 && !set.has_target();
             let new_pool = hop.pool.clone().filter(|it| !entry.pools.contains(it));
             entry.pools.extend(new_pool);
-            let both = hop
-                .gateway_v4
-                .map(IpAddr::V4)
-                .into_iter()
-                .chain(hop.gateway_v6.map(IpAddr::V6));
+            let v4 = hop.gateway_v4.map(IpAddr::V4);
+            let both = v4.into_iter().chain(hop.gateway_v6.map(IpAddr::V6));
             gateways.extend(both.map(|ip| (length, hop.interface, ip)));
         }
     }
@@ -112,10 +92,8 @@ fn static_gateways(router: &Router) -> Gateways {
     let mut all = BTreeSet::new();
     for route in &router.static_routes {
         if let StaticTarget::Gateway { gateway, via } = &route.target {
-            all.extend(
-                via.iter()
-                    .map(|it| (route.prefix.prefix_len(), it.giid, *gateway)),
-            );
+            let length = route.prefix.prefix_len();
+            all.extend(via.iter().map(|it| (length, it.giid, *gateway)));
         }
     }
     all
@@ -125,12 +103,10 @@ fn mappings(resolver: &Resolver<'_>) -> Vec<StaticMapping> {
     let mut all = Vec::new();
     for inner in resolver.interfaces.values() {
         for mapping in &inner.bidirectional_nat {
+            let mut interfaces = resolver.interfaces.values();
             let outer = match &mapping.egress {
                 Some(name) => resolver.interfaces.get(name),
-                None => resolver
-                    .interfaces
-                    .values()
-                    .find(|it| is_on_link(it, mapping.remote)),
+                None => interfaces.find(|it| is_on_link(it, mapping.remote)),
             };
             all.push(StaticMapping {
                 inner: inner.giid,
@@ -146,10 +122,8 @@ fn mappings(resolver: &Resolver<'_>) -> Vec<StaticMapping> {
 /// Fills in [`InterfacePlan::nat_addresses`].
 pub(super) fn add_announced(interfaces: &mut [InterfacePlan], rules: &NatRules) {
     for interface in interfaces {
-        let proxied = rules
-            .interface(interface.giid)
-            .into_iter()
-            .flat_map(|it| &it.proxied);
+        let rules = rules.interface(interface.giid);
+        let proxied = rules.into_iter().flat_map(|it| &it.proxied);
         let is_extra = |ip: &IpAddr| interface.addresses.iter().all(|it| it.ip != *ip);
         interface.nat_addresses = proxied
             .copied()

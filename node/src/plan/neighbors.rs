@@ -82,14 +82,9 @@ const fn timers(bfd: Bfd) -> BfdPlan {
 
 /// Looks up an in-service device of the data plane by its Linux name.
 fn device_by_name(name: &str, node: &Node, found: &DevicesInService) -> Option<vrrp::Device> {
-    let mut named = node
-        .device_interfaces
-        .iter()
-        .filter(|device| device.interface_name == name);
-    named.find_map(|device| {
-        device
-            .network_interfaces
-            .iter()
-            .find_map(|interface| device_of(interface, found))
-    })
+    let devices = node.device_interfaces.iter();
+    devices
+        .filter(|device| device.interface_name == name)
+        .flat_map(|device| &device.network_interfaces)
+        .find_map(|interface| device_of(interface, found))
 }

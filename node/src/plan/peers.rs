@@ -12,13 +12,15 @@ use wire::svr::payload::Secret;
 /// Compiles the SVR plan of `node`: its peer paths, session recovery mode and payload secrets.
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
     let securities: Vec<_> = authority.securities.iter().map(security).collect();
-    let adjacencies = router
-        .adjacencies
-        .iter()
-        .filter(|it| it.via.node == node.name);
+    let adjacencies = router.adjacencies.iter();
+    let adjacencies = adjacencies.filter(|it| it.via.node == node.name);
     let path = |from: &Adjacency| {
         let security = securities.iter().find(|it| it.name == from.security)?;
         Some(Arc::new(path(from, Arc::clone(security))))
+    };
+    let secrets = |it: &Service| {
+        let secrets = payload_secrets(authority, it.security.as_ref()?);
+        Some((it.name.clone(), secrets))
     };
     svr::Plan {
         name: router.peering_name.clone(),
@@ -29,16 +31,7 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
             SessionRecovery::InactivityBased(timeout) => svr::Recovery::InactivityBased(timeout),
         },
         paths: adjacencies.filter_map(path).collect(),
-        encrypted: authority
-            .services
-            .iter()
-            .filter_map(|it| {
-                Some((
-                    it.name.clone(),
-                    payload_secrets(authority, it.security.as_ref()?),
-                ))
-            })
-            .collect(),
+        encrypted: authority.services.iter().filter_map(secrets).collect(),
     }
 }
 

@@ -19,19 +19,13 @@ pub(crate) fn compile(
     node: &Node,
 ) -> session::Policy {
     let resolver = Resolver::new(authority, router, node);
-    let services: Vec<_> = authority
-        .services
-        .iter()
-        .map(|it| service(it, &resolver))
-        .collect();
+    let services = authority.services.iter();
+    let services: Vec<_> = services.map(|it| service(it, &resolver)).collect();
+    let tenants = authority.tenants.iter().map(|it| tenant(it, node));
     let nat = super::nat::compile(&resolver, router, &services);
     session::Policy::new(to::PolicyInput {
         services,
-        tenants: authority
-            .tenants
-            .iter()
-            .map(|tenant| self::tenant(tenant, node))
-            .collect(),
+        tenants: tenants.collect(),
         session_types: with_dns(session_types(&authority.session_types), router.dns_timeout),
         default_timeouts: default_timeouts(&authority.session_types),
     })
@@ -42,21 +36,16 @@ pub(crate) fn compile(
 }
 
 fn tenant(from: &Tenant, node: &Node) -> to::TenantInput {
+    let members = from.members.iter().flat_map(|it| members(it, node));
     to::TenantInput {
         name: from.name.clone(),
-        members: from
-            .members
-            .iter()
-            .flat_map(|member| members(member, node))
-            .collect(),
+        members: members.collect(),
     }
 }
 
 /// Expands a tenant member's neighborhood into one entry for each interface in it and each prefix.
 fn members(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
-    let devices = node.device_interfaces.iter();
-    devices
-        .flat_map(|device| &device.network_interfaces)
+    super::networks(node)
         .filter(|interface| interface.neighborhoods.contains(&from.neighborhood))
         .flat_map(|interface| {
             from.prefixes.iter().map(|prefix| to::MemberInput {
@@ -77,10 +66,7 @@ fn service(from: &Service, resolver: &Resolver<'_>) -> to::ServiceInput {
         prefixes: resolver.prefixes(from),
         transports: from.transports.iter().flat_map(transports).collect(),
         access: from.access.iter().map(access).collect(),
-        source_nat: match from.source_nat {
-            SourceNat::NetworkInterface => true,
-            SourceNat::Disabled => false,
-        },
+        source_nat: matches!(from.source_nat, SourceNat::NetworkInterface),
         route: resolver.route(from),
         enforcement: match from.transport_state_enforcement {
             TransportStateEnforcement::Reset => to::TransportEnforcement::Reset,
@@ -94,10 +80,7 @@ pub(crate) fn access(from: &AccessPolicy) -> to::AccessRule {
     to::AccessRule {
         tenant: from.source.tenant.clone(),
         prefix: from.source.prefix,
-        allow: match from.permission {
-            Permission::Allow => true,
-            Permission::Deny => false,
-        },
+        allow: matches!(from.permission, Permission::Allow),
     }
 }
 
@@ -135,11 +118,8 @@ fn session_types(from: &SessionTypes) -> Vec<to::SessionTypeInput> {
 /// Adds the router's `dns-timeout`, unless a configured session-type covers DNS.
 fn with_dns(mut types: Vec<to::SessionTypeInput>, timeout: Duration) -> Vec<to::SessionTypeInput> {
     const DNS: u16 = 53;
-    if !types
-        .iter()
-        .flat_map(|it| &it.transports)
-        .any(|it| it.covers(Protocol::UDP, DNS))
-    {
+    let mut configured = types.iter().flat_map(|it| &it.transports);
+    if !configured.any(|it| it.covers(Protocol::UDP, DNS)) {
         types.push(to::SessionTypeInput {
             name: "dns".into(),
             transports: vec![to::Transport {

@@ -65,8 +65,8 @@ impl GroupAssignment {
                 let removed = self.groups.iter().position(|it| {
                     position(wanted, &it.name).is_none() && it.members.contains(member)
                 });
-                let place = removed.or_else(|| position(&self.groups, &group.name));
-                if let Some(running) = groups.get_mut(place.unwrap_or(0)) {
+                let index = removed.or_else(|| position(&self.groups, &group.name));
+                if let Some(running) = groups.get_mut(index.unwrap_or(0)) {
                     running.members.push(member.clone());
                 }
             }
@@ -93,10 +93,10 @@ pub(crate) fn groups(router: &Router) -> impl Iterator<Item = (GroupId, &Redunda
 /// Finds the configuration of a running group by name or, if it was renamed, by position.
 pub(crate) fn find_group_config<'a>(
     router: &'a Router,
-    (place, name): (GroupId, &Name),
+    (position, name): (GroupId, &Name),
 ) -> Option<&'a RedundancyGroup> {
     let named = groups(router).find(|(_, group)| group.name == *name);
-    let found = named.or_else(|| groups(router).find(|(id, _)| *id == place));
+    let found = named.or_else(|| groups(router).find(|(id, _)| *id == position));
     found.map(|(_, group)| group)
 }
 
@@ -237,7 +237,7 @@ pub(crate) fn fabric(
 fn links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
     let above = match group.ordinal() {
         0 => 0,
-        place => u16::from(place) + 1,
+        index => u16::from(index) + 1,
     };
     let of_group = |end: SocketAddr| SocketAddr::new(end.ip(), end.port().saturating_add(above));
     let links = bootstrap.ha_links.iter();

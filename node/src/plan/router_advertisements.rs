@@ -13,25 +13,18 @@ use wire::build::{PrefixInformation, RouterAdvertisement};
 use wire::ndp::Station;
 
 pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Giid, AdvertiserPlan> {
-    let networks = node
-        .device_interfaces
-        .iter()
-        .flat_map(|it| &it.network_interfaces);
-    networks
+    super::networks(node)
         .filter_map(|it| Some((it.giid, advertiser(it, topology.by_giid(it.giid)?)?)))
         .collect()
 }
 
 fn advertiser(network: &NetworkInterface, interface: &Interface) -> Option<AdvertiserPlan> {
     let settings = network.router_advertisement.as_ref()?;
-    let addresses = interface
-        .plan
-        .addresses
-        .iter()
-        .filter_map(|it| match it.ip {
-            IpAddr::V4(_) => None,
-            IpAddr::V6(ip) => Ipv6Net::new(ip, it.prefix_len).ok(),
-        });
+    let addresses = interface.plan.addresses.iter();
+    let addresses = addresses.filter_map(|it| match it.ip {
+        IpAddr::V4(_) => None,
+        IpAddr::V6(ip) => Ipv6Net::new(ip, it.prefix_len).ok(),
+    });
     let (link_local, global): (Vec<_>, Vec<_>) =
         addresses.partition(|it| it.addr().is_unicast_link_local());
     let ip = link_local.first()?.addr();
@@ -48,6 +41,7 @@ fn advertiser(network: &NetworkInterface, interface: &Interface) -> Option<Adver
     });
     // RFC 8106 §5.1.
     let dns_lifetime_s = u32::from(settings.router_lifetime_s.max(3 * settings.max_interval_s));
+    let (servers, domains) = (settings.dns_servers.iter(), settings.search_domains.iter());
     Some(AdvertiserPlan {
         source: Station {
             mac: interface.forwarding_mac(ip.into()),
@@ -65,16 +59,8 @@ fn advertiser(network: &NetworkInterface, interface: &Interface) -> Option<Adver
             other_config: settings.other_config,
             mtu: interface.plan.mtu,
             prefixes: prefixes.collect(),
-            dns_servers: settings
-                .dns_servers
-                .iter()
-                .map(|it| (*it, dns_lifetime_s))
-                .collect(),
-            search_domains: settings
-                .search_domains
-                .iter()
-                .map(|it| (it.clone(), dns_lifetime_s))
-                .collect(),
+            dns_servers: servers.map(|it| (*it, dns_lifetime_s)).collect(),
+            search_domains: domains.map(|it| (it.clone(), dns_lifetime_s)).collect(),
         },
     })
 }

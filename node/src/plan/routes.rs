@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use config::valid::{Node, NodeInterface, Placement, Protocols, Router, StaticRoute, StaticTarget};
+use config::valid::{
+    NetworkInterface, Node, NodeInterface, Placement, Protocols, Router, StaticRoute, StaticTarget,
+};
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
 use routing::{ComputedRoutes, ConnectedInterface, DependentRoute};
-use types::{Giid, InterfaceAddress, Name};
+use types::{Giid, Name};
 
 use super::redundancy::GroupAssignment;
 
@@ -32,11 +34,8 @@ pub(crate) struct RoutingIntent {
 
 impl RoutingIntent {
     pub(crate) fn of(router: &Router, node: &Node) -> Self {
-        let interfaces = super::forwarding::interfaces_with_link_local(
-            router,
-            node,
-            &GroupAssignment::default(),
-        );
+        let grouping = GroupAssignment::default();
+        let interfaces = super::forwarding::interfaces_with_link_local(router, node, &grouping);
         let placement = router.protocols.as_ref().map(|it| it.placement);
         let statics = router.static_routes.iter();
         let fixed = statics.clone().filter(|route| dependent(route).is_none());
@@ -71,18 +70,14 @@ impl RoutingIntent {
 }
 
 fn connected(node: &Node) -> Vec<ConnectedInterface> {
-    node.device_interfaces
-        .iter()
-        .flat_map(|device| &device.network_interfaces)
-        .map(|interface| ConnectedInterface {
-            interface: interface.giid,
-            subnets: interface
-                .addresses
-                .iter()
-                .filter_map(|address| address.interface.subnet())
-                .collect(),
-        })
-        .collect()
+    let connected = |network: &NetworkInterface| {
+        let addresses = network.addresses.iter();
+        ConnectedInterface {
+            interface: network.giid,
+            subnets: addresses.filter_map(|it| it.interface.subnet()).collect(),
+        }
+    };
+    super::networks(node).map(connected).collect()
 }
 
 fn punt_interface(interface: &InterfacePlan, placement: Placement) -> frr::PuntInterface {
@@ -92,13 +87,9 @@ fn punt_interface(interface: &InterfacePlan, placement: Placement) -> frr::PuntI
         addresses: Vec::new(),
         next_hops: Vec::new(),
     };
-    for &InterfaceAddress {
-        ip,
-        prefix_len,
-        utility,
-    } in &interface.addresses
-    {
-        let net = |ip| IpNet::new(ip, prefix_len).ok();
+    for address in &interface.addresses {
+        let (ip, utility) = (address.ip, address.utility);
+        let net = |ip| IpNet::new(ip, address.prefix_len).ok();
         // If routing runs on both nodes, FRR uses the utility address, and the shared address is only a BGP next hop.
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
         if placement == Placement::Active || !interface.shared || is_link_local {
@@ -144,7 +135,5 @@ fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute>
 }
 
 fn local(via: &[NodeInterface], node: &Name) -> Option<Giid> {
-    via.iter()
-        .find(|interface| interface.node == *node)
-        .map(|interface| interface.giid)
+    via.iter().find(|it| it.node == *node).map(|it| it.giid)
 }

@@ -31,10 +31,6 @@ impl<'a> Resolver<'a> {
         for route in &router.service_routes {
             by_service.entry(&route.service).or_default().push(route);
         }
-        let interfaces = node
-            .device_interfaces
-            .iter()
-            .flat_map(|it| &it.network_interfaces);
         let pools = router.nat_pools.iter().map(|pool| {
             let entries = pool.entries.iter().map(|it| to::PoolEntry {
                 prefix: it.prefix,
@@ -45,7 +41,7 @@ impl<'a> Resolver<'a> {
         });
         Self {
             authority,
-            interfaces: interfaces.map(|it| (&it.name, it)).collect(),
+            interfaces: super::networks(node).map(|it| (&it.name, it)).collect(),
             pools: pools.collect(),
             node: &node.name,
             routes: by_service,
@@ -59,34 +55,23 @@ impl<'a> Resolver<'a> {
 
     /// The destinations of `service`, with those interface addresses for whose family it has a NAT target.
     pub(crate) fn prefixes(&self, service: &Service) -> Vec<IpNet> {
-        let targets = || {
-            self.routes_of(service)
-                .iter()
-                .filter_map(|it| it.options.nat_target)
-        };
-        let named = service
-            .interfaces
-            .iter()
-            .filter_map(|name| self.interfaces.get(name));
-        let own = named
+        let routes = self.routes_of(service);
+        let targets = || routes.iter().filter_map(|it| it.options.nat_target);
+        let names = service.interfaces.iter();
+        let own = names
+            .filter_map(|name| self.interfaces.get(name))
             .flat_map(|it| &it.addresses)
             .map(|it| it.interface.ip)
             .filter(|ip| targets().any(|it| it.is_ipv4() == ip.is_ipv4()));
-        service
-            .addresses
-            .iter()
-            .copied()
-            .chain(own.map(IpNet::from))
-            .collect()
+        let configured = service.addresses.iter().copied();
+        configured.chain(own.map(IpNet::from)).collect()
     }
 
     /// How this node delivers `service`.
     pub(crate) fn route(&self, service: &Service) -> to::Route {
         let routes = self.routes_of(service);
-        match routes
-            .first()
-            .map(|it| (&it.delivery, it.options.nat_target))
-        {
+        let first = routes.first();
+        match first.map(|it| (&it.delivery, it.options.nat_target)) {
             Some((Delivery::LearnedRoutes, None)) => to::Route::Learned,
             Some((Delivery::Peers(peers), _)) => {
                 to::Route::Peers(super::peers::preference(self.authority, service, peers))
@@ -104,16 +89,14 @@ impl<'a> Resolver<'a> {
     /// Compiles one route of `service`; `None` if the service-policy forbids the route's vector.
     fn service_route(&self, service: &Service, route: &ServiceRoute) -> Option<to::ServiceRoute> {
         let options = &route.options;
-        let priority = options
-            .vector
-            .as_ref()
-            .map_or(Some(options.priority), |vector| {
+        let priority = match &options.vector {
+            Some(vector) => {
                 let vectors = super::peers::preference(self.authority, service, &[]).vectors;
-                vectors
-                    .iter()
-                    .find(|(name, _)| name == vector)
-                    .map_or(Some(UNLISTED_VECTOR_PRIORITY), |(_, cost)| *cost)
-            })?;
+                let listed = vectors.iter().find(|(name, _)| name == vector);
+                listed.map_or(Some(UNLISTED_VECTOR_PRIORITY), |(_, cost)| *cost)?
+            }
+            None => options.priority,
+        };
         Some(to::ServiceRoute {
             name: route.name.clone(),
             priority,
@@ -134,21 +117,16 @@ impl<'a> Resolver<'a> {
 
     /// Compiles a next hop; `None` if it belongs to the other node.
     fn next_hop(&self, hop: &NextHop, target: Option<IpAddr>) -> Option<to::NextHop> {
-        let interface = self
-            .interfaces
-            .get(&hop.via.interface)
-            .filter(|_| hop.via.node == *self.node)?;
+        let interface = self.interfaces.get(&hop.via.interface);
+        let interface = interface.filter(|_| hop.via.node == *self.node)?;
+        let pool = hop.pool.as_ref().and_then(|name| self.pools.get(name));
 
         let needs_gateway = target.is_none_or(|it| !is_on_link(interface, it.into()));
         Some(to::NextHop {
             interface: hop.via.giid,
             gateway_v4: hop.gateway_v4.filter(|_| needs_gateway),
             gateway_v6: hop.gateway_v6.filter(|_| needs_gateway),
-            pool: hop
-                .pool
-                .as_ref()
-                .and_then(|name| self.pools.get(name))
-                .cloned(),
+            pool: pool.cloned(),
         })
     }
 }

@@ -50,10 +50,9 @@ fn member(
             Addresses::V6 { addresses: v6 },
         ),
     };
-    let own = interface
-        .addresses
-        .iter()
-        .filter_map(|it| it.interface.utility);
+    let configured = interface.addresses.iter();
+    let own = configured.filter_map(|it| it.interface.utility);
+    let unicast_peers = device.unicast_peers.iter().copied();
     Some(MemberPlan {
         giid: interface.giid,
         interfaces: interfaces.map(|it| it.giid).collect(),
@@ -65,12 +64,7 @@ fn member(
         announced: announcements(device, vrrp, is_of_family),
         max_refresh: vrrp.max_garp_interval,
         local_addresses: own.filter(is_of_family).collect(),
-        unicast_peers: device
-            .unicast_peers
-            .iter()
-            .copied()
-            .filter(is_of_family)
-            .collect(),
+        unicast_peers: unicast_peers.filter(is_of_family).collect(),
         addresses,
     })
 }
@@ -92,11 +86,8 @@ fn announcements(
 
 /// The addresses that a takeover announces on `interface`.
 fn announced(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
-    let mut all: Vec<_> = interface
-        .addresses
-        .iter()
-        .map(|it| it.interface.ip)
-        .collect();
+    let addresses = interface.addresses.iter();
+    let mut all: Vec<_> = addresses.map(|it| it.interface.ip).collect();
     let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     if all.iter().any(IpAddr::is_ipv6) && !all.iter().any(is_link_local) {
         all.insert(0, vrrp::virtual_link_local(vrrp.vrid).into());
@@ -106,11 +97,9 @@ fn announced(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
 
 /// The source of IPv4 advertisements: the first utility address.
 pub(crate) fn source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
-    interface
-        .addresses
-        .iter()
-        .find_map(|address| match address.interface.utility? {
-            IpAddr::V4(ip) => Some(ip),
-            IpAddr::V6(_) => None,
-        })
+    let mut addresses = interface.addresses.iter();
+    addresses.find_map(|address| match address.interface.utility? {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    })
 }

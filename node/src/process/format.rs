@@ -14,10 +14,7 @@ use super::site::NodeIdentity;
 pub(crate) fn interface(data_plane: &forwarding::Handle, giid: Giid) -> String {
     let interfaces = data_plane.interfaces().list();
     let found = interfaces.iter().find(|interface| interface.giid == giid);
-    found.map_or_else(
-        || format!("giid {giid}"),
-        |interface| interface.name.to_string(),
-    )
+    found.map_or_else(|| format!("giid {giid}"), |it| it.name.to_string())
 }
 
 /// Describes the cause of a role change, with node and interface names.

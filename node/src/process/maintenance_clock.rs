@@ -24,16 +24,12 @@ struct Anchor {
 impl MaintenanceClock {
     /// The Unix time in milliseconds at which to evaluate the maintenance records of `state`.
     pub(crate) fn now(&self, state: &ControlState, clock: Clock) -> u64 {
-        let (records, unix_ms, at) = (
-            state.maintenance_windows(),
-            clock.unix_millis(),
-            clock.now(),
-        );
+        let records = state.maintenance_windows();
+        let (unix_ms, at) = (clock.unix_millis(), clock.now());
         let mut anchor = self.0.lock();
         if let Some(anchor) = anchor.as_ref().filter(|it| it.records == *records) {
-            return anchor
-                .unix_ms
-                .saturating_add(millis(at.saturating_since(anchor.at)));
+            let elapsed = millis(at.saturating_since(anchor.at));
+            return anchor.unix_ms.saturating_add(elapsed);
         }
         *anchor = records.active_at(unix_ms).next().map(|_| Anchor {
             records: records.clone(),

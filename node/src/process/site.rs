@@ -4,20 +4,19 @@
 //! so callers look it up on each use or wait for a change.
 
 use config::bootstrap::Bootstrap;
-use raft::{Member, MemberKind, RosterView};
+use config::valid::{NetworkInterface, Node, Router, Valid};
+use raft::{GroupStatus, Member, MemberKind, MemberRole, RosterView};
 use runtime::watch;
 use types::{Name, NodeId};
 
 use super::maintenance_clock::MaintenanceClock;
+use crate::plan::{NotConfigured, locate};
 
 /// This node's identity (router, name and member ID), with a live view of the cluster's members.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeIdentity {
-    /// The router's name.
     pub(crate) router: String,
-    /// This node's name.
     pub(crate) node: String,
-    /// This node's member ID.
     pub(crate) id: NodeId,
     /// Shared by all tasks, so that they agree on when maintenance ends.
     pub(crate) maintenance_clock: MaintenanceClock,
@@ -34,16 +33,22 @@ pub(crate) struct Peer {
 impl NodeIdentity {
     /// Builds the identity from a validated `node.toml`. `members` follows the running cluster's membership.
     pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<RosterView>) -> Self {
+        let node = bootstrap.local_member().map(|it| it.name.to_string());
         Self {
             router: bootstrap.router.to_string(),
-            node: bootstrap
-                .local_member()
-                .map(|member| member.name.to_string())
-                .unwrap_or_default(),
+            node: node.unwrap_or_default(),
             id: bootstrap.local,
             maintenance_clock: MaintenanceClock::default(),
             members,
         }
+    }
+
+    /// This router and this node in `valid`.
+    pub(crate) fn locate<'a>(
+        &self,
+        valid: &'a Valid,
+    ) -> Result<(&'a Router, &'a Node), NotConfigured> {
+        locate(valid, &self.router, &self.node)
     }
 
     /// The other node, while there is one.
@@ -57,7 +62,6 @@ impl NodeIdentity {
         nodes(view.members()).map(|member| member.id).collect()
     }
 
-    /// The name of a member.
     pub(crate) fn name(&self, id: NodeId) -> String {
         let view = self.members.get();
         let found = view.get(id);
@@ -75,10 +79,18 @@ impl NodeIdentity {
     }
 }
 
+pub(crate) fn network_interfaces(node: &Node) -> impl Iterator<Item = &NetworkInterface> {
+    let devices = node.device_interfaces.iter();
+    devices.flat_map(|it| &it.network_interfaces)
+}
+
+pub(crate) fn is_voter(group: &GroupStatus, id: NodeId) -> bool {
+    let member = group.member(id);
+    member.is_some_and(|it| it.role == MemberRole::Voter)
+}
+
 fn nodes(members: &[Member]) -> impl Iterator<Item = &Member> {
-    members
-        .iter()
-        .filter(|member| member.kind == MemberKind::Node)
+    members.iter().filter(|it| it.kind == MemberKind::Node)
 }
 
 fn peer(members: &[Member], local_id: NodeId) -> Option<Peer> {

@@ -23,11 +23,9 @@ use peak::Peak;
 pub(crate) use host::numbers;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time window over which statistics are averaged.
 const AVERAGING_WINDOW: Duration = Duration::from_secs(5);
 /// `USER_HZ`, the unit of CPU time in `/proc`. It is the same on all supported platforms.
 pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
-/// The name prefix of session processor threads.
 pub(crate) const PROCESSOR_THREAD_PREFIX: &str = "SessionProc";
 
 /// A snapshot of per-thread statistics, session processor load and host usage.
@@ -38,7 +36,6 @@ pub(crate) struct ThreadStats {
     /// The utilization of the session processors, and the state of their overload alarms.
     pub(crate) load: Load,
     pub(crate) host: HostUsage,
-    /// New sessions per second.
     pub(crate) new_sessions_per_s: f64,
 }
 
@@ -196,11 +193,8 @@ impl ThreadSampler {
             let used = self.used.entry(name.clone()).or_default();
             *used = used.combine(more, |used, more| used + more);
         }
-        while self.samples.len() > 1
-            && self
-                .samples
-                .get(1)
-                .is_some_and(|next| now - next.at >= AVERAGING_WINDOW)
+        while let Some(next) = self.samples.get(1)
+            && now - next.at >= AVERAGING_WINDOW
         {
             self.samples.pop_front();
         }
@@ -209,23 +203,14 @@ impl ThreadSampler {
         let (Some(mut stats), Some(last)) = (stats, last) else {
             return ThreadStats::default();
         };
-        let second = self
-            .samples
-            .back()
-            .map(|sample| compare(&last, sample))
-            .unwrap_or_default();
+        let second = self.samples.back().map(|sample| compare(&last, sample));
+        let second = second.unwrap_or_default();
         for (name, thread) in &mut stats.threads {
-            let lately = second
-                .threads
-                .get(name)
-                .map_or(0.0, ThreadUsage::utilization);
+            let latest = second.threads.get(name).map(ThreadUsage::utilization);
             let used = self.used.get(name).copied().unwrap_or_default();
             thread.used = used.combine(used, |ticks, _| ticks / TICKS_PER_SECOND);
-            thread.peak = self
-                .peaks
-                .entry(name.clone())
-                .or_default()
-                .record(lately, now);
+            let peak = self.peaks.entry(name.clone()).or_default();
+            thread.peak = peak.record(latest.unwrap_or(0.0), now);
         }
         self.peaks
             .retain(|name, _| stats.threads.contains_key(name));
@@ -272,11 +257,8 @@ fn tasks(before: WorkerTotals, now: WorkerTotals, seconds: f64) -> QueueStats {
         if count > 0.0 { micros / count } else { 0.0 }
     };
     let queued = since(now.queued, before.queued);
-    let delay_us = mean(
-        now.total_wait,
-        before.total_wait,
-        since(now.wait_samples, before.wait_samples),
-    );
+    let samples = since(now.wait_samples, before.wait_samples);
+    let delay_us = mean(now.total_wait, before.total_wait, samples);
     let rate = queued / seconds;
     QueueStats {
         rate,

@@ -12,12 +12,10 @@ use types::{Instant, Name};
 
 use crate::probe::ProbeDestination;
 
-/// Interval between rounds of probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a probe reply stays valid. It spans two rounds, so that one lost reply is tolerated.
 const REPLY_TTL: Duration = Duration::from_secs(2);
 
-/// The target of a probe.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum ProbeTarget {
     /// A tie-breaker host on which the quorum-loss policy relies.
@@ -26,7 +24,6 @@ pub(super) enum ProbeTarget {
     Peer(Name),
 }
 
-/// Pending probes and their recent results.
 #[derive(Default)]
 pub(super) struct Probes {
     replied_at: BTreeMap<ProbeTarget, Instant>,
@@ -45,12 +42,9 @@ impl Probes {
         self.replied_at.retain(|_, at| now - *at < REPLY_TTL);
     }
 
-    /// Whether it is time for the next round.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.pending.is_empty()
-            && self
-                .last_round_at
-                .is_none_or(|at| now - at >= PROBE_INTERVAL)
+        let is_recent = |at: Instant| now - at < PROBE_INTERVAL;
+        self.pending.is_empty() && !self.last_round_at.is_some_and(is_recent)
     }
 
     /// Starts a round of probes, each on its own blocking thread.
@@ -67,7 +61,6 @@ impl Probes {
         }
     }
 
-    /// Whether the tie-breaker at `address` has replied recently.
     pub(super) fn has_tie_breaker_replied(&self, address: IpAddr) -> bool {
         self.replied_at
             .contains_key(&ProbeTarget::TieBreaker(address))

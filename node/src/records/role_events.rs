@@ -43,12 +43,8 @@ impl RoleEventLog {
             epoch: epoch.to_string(),
             cause: cause.to_owned(),
         };
-        self.write(
-            RateClass::Role,
-            (Topic::Ha, Severity::Info),
-            &message,
-            change,
-        );
+        let severity = Severity::Info;
+        self.write(RateClass::Role, (Topic::Ha, severity), &message, change);
     }
 
     pub(crate) fn conflict(&self, is_over: bool) {
@@ -73,24 +69,16 @@ impl RoleEventLog {
         let lasted = self.down_since.remove(&device).map(|since| now - since);
         let status = self.role.redundancy.status();
         let member = status.members.iter().find(|it| it.device == device);
-        if let (Some(ms), Some(member)) = (
-            lasted
-                .filter(|it| *it < MAX_FLAP_DURATION)
-                .map(format::millis),
-            member,
-        ) {
+        let flap = lasted.filter(|it| *it < MAX_FLAP_DURATION);
+        if let (Some(ms), Some(member)) = (flap.map(format::millis), member) {
             let change = Change::Link {
                 name: format::interface(&self.data_plane, member.giid),
                 oper: "up".to_owned(),
                 down_for_ms: Some(ms),
             };
             let message = format!("device {device} has lost its link for {ms} ms");
-            self.write(
-                RateClass::Flap,
-                (Topic::System, Severity::Minor),
-                &message,
-                change,
-            );
+            let category = (Topic::System, Severity::Minor);
+            self.write(RateClass::Flap, category, &message, change);
         }
     }
 

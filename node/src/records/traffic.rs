@@ -12,7 +12,6 @@ use types::stat::Family;
 use types::{Giid, Instant, Name, Protocol};
 
 use crate::configuration::running::RunningConfig;
-use crate::plan;
 use crate::process::format::count_to_f64;
 use crate::process::site::NodeIdentity;
 
@@ -115,10 +114,9 @@ fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
     let mut all = BTreeMap::new();
     for route in router.service_routes.iter().rev() {
         if let config::valid::Delivery::NextHops(hops) = &route.delivery {
-            all.extend(
-                hops.iter()
-                    .map(|hop| ((route.service.clone(), hop.via.giid), route.name.clone())),
-            );
+            for hop in hops {
+                all.insert((route.service.clone(), hop.via.giid), route.name.clone());
+            }
         }
     }
     all
@@ -134,38 +132,21 @@ impl ConfiguredNames {
         let mut interfaces = BTreeMap::new();
         for device in &node.device_interfaces {
             for it in &device.network_interfaces {
-                let parties = [
+                let keys = [
                     (Family::ByDeviceInterface, device.name.clone()),
                     (Family::ByNetworkInterface, it.name.clone()),
                 ];
-                interfaces.insert(it.giid, parties);
+                interfaces.insert(it.giid, keys);
             }
         }
         let mut all = BTreeSet::from([(Family::ByTenant, GLOBAL_TENANT.into())]);
-        all.extend(
-            authority
-                .tenants
-                .iter()
-                .map(|it| (Family::ByTenant, it.name.clone())),
-        );
-        all.extend(
-            authority
-                .services
-                .iter()
-                .map(|it| (Family::ByService, it.name.clone())),
-        );
-        all.extend(
-            by_service
-                .values()
-                .map(|name| (Family::ByServiceRoute, name.clone())),
-        );
+        let (tenants, services) = (authority.tenants.iter(), authority.services.iter());
+        all.extend(tenants.map(|it| (Family::ByTenant, it.name.clone())));
+        all.extend(services.map(|it| (Family::ByService, it.name.clone())));
         all.extend(interfaces.values().flatten().cloned());
         let routes_by_egress = routes_by_egress(router);
-        all.extend(
-            routes_by_egress
-                .values()
-                .map(|name| (Family::ByServiceRoute, name.clone())),
-        );
+        let used = by_service.values().chain(routes_by_egress.values());
+        all.extend(used.map(|name| (Family::ByServiceRoute, name.clone())));
         Self {
             routes: by_service,
             routes_by_egress,
@@ -176,35 +157,27 @@ impl ConfiguredNames {
 
     fn aggregate_keys(&self, share: &SessionBreakdown) -> Vec<(AggregateKey, SessionSide)> {
         let tenant = share.tenant.clone().unwrap_or_else(|| GLOBAL_TENANT.into());
-        let mut parties = vec![
+        let service = &share.service;
+        let mut keys = vec![
             ((Family::ByTenant, tenant), SessionSide::Initiator),
-            (
-                (Family::ByService, share.service.clone()),
-                SessionSide::Responder,
-            ),
+            ((Family::ByService, service.clone()), SessionSide::Responder),
         ];
-        let by_egress = self
-            .routes_by_egress
-            .get(&(share.service.clone(), share.egress));
-        let route = by_egress.or_else(|| self.routes.get(&share.service));
-        parties.extend(route.map(|name| {
-            (
-                (Family::ByServiceRoute, name.clone()),
-                SessionSide::Responder,
-            )
-        }));
+        let by_egress = self.routes_by_egress.get(&(service.clone(), share.egress));
+        let route = by_egress.or_else(|| self.routes.get(service));
+        let route = route.map(|name| (Family::ByServiceRoute, name.clone()));
+        keys.extend(route.map(|key| (key, SessionSide::Responder)));
         for (giid, end) in [
             (share.ingress, SessionSide::Initiator),
             (share.egress, SessionSide::Responder),
         ] {
-            for party in self.interfaces.get(&giid).into_iter().flatten() {
-                match parties.iter_mut().find(|(known, _)| known == party) {
+            for key in self.interfaces.get(&giid).into_iter().flatten() {
+                match keys.iter_mut().find(|(known, _)| known == key) {
                     Some((_, known)) => *known = SessionSide::Both,
-                    None => parties.push((party.clone(), end)),
+                    None => keys.push((key.clone(), end)),
                 }
             }
         }
-        parties
+        keys
     }
 }
 
@@ -222,8 +195,8 @@ pub(crate) struct TrafficSummary {
 impl TrafficSummary {
     /// The statistics of one metric family, by name.
     pub(crate) fn of(&self, family: Family) -> impl Iterator<Item = (&Name, &TrafficStats)> {
-        let parties = self.by_key.iter();
-        parties.filter_map(move |((of, name), it)| (*of == family).then_some((name, it)))
+        let keys = self.by_key.iter();
+        keys.filter_map(move |((of, name), it)| (*of == family).then_some((name, it)))
     }
 
     /// Computes the next summary from `samples`, which are ordered oldest first and each carry the time since the
@@ -255,11 +228,9 @@ impl TrafficSummary {
             };
             for share in shares {
                 next.all.add(share, SessionSide::Initiator, weight);
-                for (party, end) in names.aggregate_keys(share) {
-                    next.by_key
-                        .entry(party)
-                        .or_default()
-                        .add(share, end, weight);
+                for (key, end) in names.aggregate_keys(share) {
+                    let stats = next.by_key.entry(key).or_default();
+                    stats.add(share, end, weight);
                 }
             }
         }
@@ -297,7 +268,9 @@ impl Actor for TrafficMeter {
             samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
             samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
             let valid = &self.running.get().valid;
-            let names = plan::locate(valid, &self.site.router, &self.site.node)
+            let names = self
+                .site
+                .locate(valid)
                 .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
             let next = self.summary.get().next(samples, &names.unwrap_or_default());
             self.summary.send(next);

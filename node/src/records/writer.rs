@@ -23,7 +23,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A closure that runs on the archive thread with access to its files.
 pub(crate) type Job = Box<dyn FnOnce(&mut Archive) + Send>;
 
-/// The journal file and the metric stores.
 #[derive(Debug)]
 pub(crate) struct Archive {
     metrics_dir: PathBuf,
@@ -53,18 +52,13 @@ impl Archive {
                 tracing::debug!(%error, node, "cannot discard metric samples from a future date");
             }
         }
-        let now = self
-            .stores
-            .values()
-            .map(|it| it.expiry_time(now))
-            .fold(now, u64::min);
-        self.stores
-            .values_mut()
-            .for_each(|store| store.expire(now, tiers));
-        let usages = self
-            .stores
-            .values()
-            .flat_map(|store| Tier::ALL.map(|tier| store.usage(tier)));
+        let expiry_times = self.stores.values().map(|it| it.expiry_time(now));
+        let now = expiry_times.fold(now, u64::min);
+        for store in self.stores.values_mut() {
+            store.expire(now, tiers);
+        }
+        let stores = self.stores.values();
+        let usages = stores.flat_map(|store| Tier::ALL.map(|tier| store.usage(tier)));
         usages.map(|usage| usage.bytes).sum()
     }
 }
@@ -78,11 +72,8 @@ pub(crate) fn run(directory: &Path, found: oneshot::Sender<Journal>, mut jobs: M
         stores: BTreeMap::new(),
         journal: file,
     };
-    for entry in std::fs::read_dir(&archive.metrics_dir)
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
+    let entries = std::fs::read_dir(&archive.metrics_dir);
+    for entry in entries.into_iter().flatten().flatten() {
         archive.store(&entry.file_name().to_string_lossy());
     }
     while let Some(job) = jobs.next_blocking() {

@@ -23,8 +23,7 @@ use vrrp::{GroupState, GroupStatus, StateName, Transition};
 
 use crate::health::traffic::accepted_packet_counts;
 use crate::peer::status_message;
-use crate::process::format;
-use crate::process::format::micros;
+use crate::process::format::{self, micros};
 use crate::process::site::NodeIdentity;
 use crate::roles::switchover::Role;
 
@@ -32,7 +31,6 @@ pub(crate) use scenario::Scenario;
 
 /// Capacity of the drill queue. One suffices, because each request holds the role-change lock.
 pub(crate) const DRILL_QUEUE_CAPACITY: usize = 1;
-/// How often a drill polls the state of the redundancy group.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Tolerance for the delay with which this node detects the peer's role changes.
 const DETECTION_TOLERANCE: Duration = Duration::from_millis(200);
@@ -45,7 +43,6 @@ const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for traffic to recover after a recall. TCP's retransmission backoff can delay that by as long as
 /// the outage lasted.
 const TRAFFIC_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for committing the drill report to the control group.
 const REPORT_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A drill that has passed its precondition checks.
@@ -58,7 +55,6 @@ pub(crate) struct DrillRequest {
     pub(crate) _role_change_guard: OwnedMutexGuard<()>,
 }
 
-/// The results of a drill so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DrillMeasurements {
     /// The time from the start of the drill until the peer became active.
@@ -85,7 +81,6 @@ enum RecallReason {
     Overdue,
 }
 
-/// Why a drill did not pass.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum DrillError {
     /// The drill revealed a fault of the peer.
@@ -96,7 +91,6 @@ pub(crate) enum DrillError {
     Interrupted(String),
 }
 
-/// A drill request, and the channel for its result.
 pub(crate) type DrillJob = (
     DrillRequest,
     oneshot::Sender<Result<DrillMeasurements, DrillError>>,
@@ -166,14 +160,10 @@ impl DrillRunner {
             taken_after_us: measurements.taken_after.map(micros),
             loss_percent: measurements.loss.map(|loss| loss.percent),
         };
-        let recording = self
-            .cluster
-            .control
-            .propose(ControlCommand::RecordDrill(report));
-        if !matches!(
-            tokio::time::timeout(REPORT_COMMIT_TIMEOUT, recording).await,
-            Ok(Ok(_))
-        ) {
+        let command = ControlCommand::RecordDrill(report);
+        let recording = self.cluster.control.propose(command);
+        let recorded = tokio::time::timeout(REPORT_COMMIT_TIMEOUT, recording).await;
+        if !matches!(recorded, Ok(Ok(_))) {
             tracing::warn!(
                 "the control group did not confirm the drill report; it may be missing from the history"
             );
@@ -215,7 +205,6 @@ impl DrillRunner {
         Ok(())
     }
 
-    /// Builds the error for a drill in which the role was recalled from node `to` after the time `peer_active_for`.
     async fn recall_error(
         &self,
         alarm: RecallReason,
@@ -256,11 +245,9 @@ impl DrillRunner {
 
     /// Whether more than half of `loss` persists after the role has returned to this node.
     async fn loss_persists(&self, loss: Loss, gauge: LossGauge) -> bool {
-        let (gauge, given_up) = (
-            gauge.only(loss.interface),
-            self.clock.now() + TRAFFIC_RECOVERY_TIMEOUT,
-        );
-        while self.clock.now() < given_up {
+        let gauge = gauge.only(loss.interface);
+        let deadline = self.clock.now() + TRAFFIC_RECOVERY_TIMEOUT;
+        while self.clock.now() < deadline {
             let still = gauge.worst_loss(self.sample_window().await.each_ref());
             if still.is_none_or(|still| still.percent <= loss.percent / 2) {
                 return false;
@@ -325,9 +312,8 @@ impl DrillRunner {
             if measurements.recall_reason.is_some() {
                 redundancy.recall();
             }
-            self.clock
-                .wait_until(Some(self.clock.now() + POLL_INTERVAL))
-                .await;
+            let poll_at = self.clock.now() + POLL_INTERVAL;
+            self.clock.wait_until(Some(poll_at)).await;
         }
         Err(DrillError::Failed(format!(
             "node {to} has the role, and has not given it back within {} s: see 'tandem show ha' for this node's \
@@ -343,7 +329,7 @@ fn interface_without_advertisements(status: &GroupStatus, lent_at: Instant) -> O
     let mut members = status
         .members
         .iter()
-        .filter(|member| member.link_up && member.advertises);
+        .filter(|it| it.link_up && it.advertises);
     let found = members.find(|member| {
         status.at > member.last_advert_at.unwrap_or_default().max(lent_at) + timeout
     });

@@ -15,7 +15,7 @@ use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
 use crate::plan;
 use crate::process::inputs::{InputChanged, Inputs};
-use crate::process::site::NodeIdentity;
+use crate::process::site::{NodeIdentity, network_interfaces};
 use crate::roles::Roles;
 
 /// How often the neighbour table is read while the peer's hellos arrive on every network. Otherwise `PROBING_REFRESH`
@@ -88,10 +88,8 @@ impl Actor for LinkCheckInputs {
         {
             (known.measured, known.received_at) = (report.facts.traffic.measured, Some(at));
         }
-        let expires_at = known
-            .received_at
-            .map(|at| at + REPORT_LIFETIME)
-            .filter(|at| now < *at);
+        let expires_at = known.received_at.map(|at| at + REPORT_LIFETIME);
+        let expires_at = expires_at.filter(|at| now < *at);
         let refresh_at = (!known.devices.is_empty()).then(|| known.refreshed_at + period);
         known.update_at = expires_at.into_iter().chain(refresh_at).min();
         for (role, status) in self.roles.iter().zip(&statuses) {
@@ -113,15 +111,11 @@ impl LinkCheckInputs {
     /// The shared devices to check; none on a single-node router.
     fn devices(&mut self) -> NetworksByDevice {
         let running = self.running.get_and_update();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
+        let located = self.site.locate(&running.valid).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
             return NetworksByDevice::new();
         };
-        let interfaces = router
-            .nodes
-            .iter()
-            .flat_map(|it| &it.device_interfaces)
-            .flat_map(|it| &it.network_interfaces);
+        let interfaces = router.nodes.iter().flat_map(network_interfaces);
         let own: BTreeSet<_> = interfaces
             .flat_map(|it| &it.addresses)
             .filter_map(|it| it.interface.utility)
@@ -138,46 +132,29 @@ impl LinkCheckInputs {
             .unwrap_or(0);
         let networks = |device: &DeviceInterface| {
             let plan = |it: &NetworkInterface| {
-                (
-                    it.giid,
-                    network(
-                        it,
-                        neighbors.get(&it.giid).map_or(&[], Vec::as_slice),
-                        round,
-                    ),
-                )
+                let hosts = neighbors.get(&it.giid).map_or(&[][..], Vec::as_slice);
+                (it.giid, network(it, hosts, round))
             };
-            (
-                device.interface_name.clone(),
-                device.network_interfaces.iter().map(plan).collect(),
-            )
+            let plans = device.network_interfaces.iter().map(plan);
+            (device.interface_name.clone(), plans.collect())
         };
         let is_checked =
             |it: &&DeviceInterface| it.is_shared() && !self.unchecked.contains(&it.interface_name);
-        node.device_interfaces
-            .iter()
-            .filter(is_checked)
-            .map(networks)
-            .collect()
+        let devices = node.device_interfaces.iter();
+        devices.filter(is_checked).map(networks).collect()
     }
 }
 
 /// Builds the link check plan of one network. Each `round` samples different neighbours, because many may have left.
 fn network(interface: &NetworkInterface, neighbors: &[IpAddr], round: usize) -> NetworkPlan {
-    let gateways: Vec<_> = interface
-        .addresses
-        .iter()
-        .filter_map(|it| it.gateway)
-        .collect();
+    let addresses = interface.addresses.iter();
+    let gateways: Vec<_> = addresses.filter_map(|it| it.gateway).collect();
     let step = neighbors.len().div_ceil(MAX_HOSTS).max(1);
     let sample = neighbors.iter().skip(round % step).step_by(step);
+    let sample = sample.filter(|it| !gateways.contains(it));
     NetworkPlan {
         vlan: interface.vlan,
         source: plan::virtual_routers::source_v4(interface).unwrap_or(Ipv4Addr::UNSPECIFIED),
-        hosts: gateways
-            .iter()
-            .chain(sample.filter(|it| !gateways.contains(it)))
-            .copied()
-            .collect(),
+        hosts: gateways.iter().chain(sample).copied().collect(),
     }
 }

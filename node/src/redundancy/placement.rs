@@ -13,13 +13,12 @@ use ha::verdict::NodeFacts;
 use raft::Control;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
-use types::{Instant, Revision, SwitchoverReason};
+use types::{Instant, NodeId, Revision, SwitchoverReason};
 use vrrp::{GroupStatus, NeighborReachability, StateName};
 
 use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
-use crate::plan;
-use crate::plan::{link_of, other_node};
+use crate::plan::{self, link_of, other_node};
 use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
@@ -84,17 +83,13 @@ impl Actor for PlacementTask {
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let affinity = self.affinity(now);
         // During maintenance, or when split from the other groups, the role should move regardless of priorities.
-        let should_yield = self.is_in_maintenance() || affinity == GroupAffinity::Split;
+        let should_yield = self.is_in_maintenance(self.site.id) || affinity == GroupAffinity::Split;
         self.role.redundancy.set_maintenance(should_yield);
         let mut facts = self.facts(&self.role.redundancy.status(), affinity);
         // A takeover may have happened since `now` was read.
         let (now, revision) = (self.clock.now(), self.control.state().revision());
-        if self
-            .state
-            .revision
-            .replace(revision)
-            .is_some_and(|it| it != revision)
-        {
+        let previous = self.state.revision.replace(revision);
+        if previous.is_some_and(|it| it != revision) {
             self.state.settles_at = now + vrrp::SETTLE_TIME;
         }
         // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
@@ -104,10 +99,8 @@ impl Actor for PlacementTask {
             theirs.links_down = theirs.links_down.max(facts.local.links_down);
         }
         let (policy, hold_time) = self.policy();
-        let next_action = self
-            .state
-            .machine
-            .evaluate((policy, hold_time), &facts, now);
+        let machine = &mut self.state.machine;
+        let next_action = machine.evaluate((policy, hold_time), &facts, now);
         if discriminant(&next_action) != discriminant(&self.view.get().next_action) {
             self.log_next_action(next_action);
         }
@@ -129,10 +122,8 @@ impl PlacementTask {
             self.state.is_peer_isolated = is_isolated;
         }
         let worked_at = self.data_plane.fabric().worked_at();
-        match self
-            .roles
-            .is_split_from_first_group(&self.role, worked_at, now)
-        {
+        let roles = &self.roles;
+        match roles.is_split_from_first_group(&self.role, worked_at, now) {
             false => GroupAffinity::Connected,
             true if self.state.is_peer_isolated => GroupAffinity::SplitPeerIsolated,
             true => GroupAffinity::Split,
@@ -155,15 +146,12 @@ impl PlacementTask {
             IDLE_INTERVAL
         };
         let hold_end = next_action.remaining_time().map(|left| now + left);
-        [
-            hold_end,
-            Some(self.state.settles_at),
-            self.roles.fabric_deadline(worked_at),
-        ]
-        .into_iter()
-        .flatten()
-        .filter(|at| *at > now)
-        .fold(self.clock.next_tick(interval), Instant::min)
+        let fabric_timeout = self.roles.fabric_deadline(worked_at);
+        [hold_end, Some(self.state.settles_at), fabric_timeout]
+            .into_iter()
+            .flatten()
+            .filter(|at| *at > now)
+            .fold(self.clock.next_tick(interval), Instant::min)
     }
 
     fn log_next_action(&self, next_action: NextAction) {
@@ -195,38 +183,30 @@ impl PlacementTask {
         let pair = self.verdict.get().pair.clone()?;
         let peer_facts = pair.peer.as_ref()?.report.as_ref()?;
         let group = pair.groups.iter().find(|it| it.name == self.role.name);
-        if peer_facts
-            .isolated()
-            .any(|fault| group.is_some_and(|it| it.interfaces.contains(&fault.link)))
-        {
+        let mut isolated = peer_facts.isolated();
+        if isolated.any(|fault| group.is_some_and(|it| it.interfaces.contains(&fault.link))) {
             return Some(true);
         }
         let running = self.running.get();
-        let (router, here) =
-            plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
+        let (router, here) = self.site.locate(&running.valid).ok()?;
         let mut devices =
             plan::redundancy::devices(self.role.group_config(router)?, other_node(router, here)?);
         Some(devices.any(|device| {
-            peer_facts
-                .missing_adverts_on
-                .iter()
-                .any(|missing| missing.as_str() == device.interface_name)
+            let mut missing = peer_facts.missing_adverts_on.iter();
+            missing.any(|it| it.as_str() == device.interface_name)
         }))
     }
 
-    /// Whether this node is in maintenance, according to the control group's record and the local clock.
-    fn is_in_maintenance(&self) -> bool {
+    /// Whether `node` is in maintenance, according to the control group's record and the local clock.
+    fn is_in_maintenance(&self, node: NodeId) -> bool {
         let state = self.control.state();
         let now = self.site.maintenance_clock.now(&state, self.clock);
-        state
-            .maintenance_windows()
-            .active_for(self.site.id, now)
-            .is_some()
+        state.maintenance_windows().active_for(node, now).is_some()
     }
 
     fn policy(&self) -> (FailbackPolicy, Duration) {
         let running = self.running.get();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
+        let located = self.site.locate(&running.valid).ok();
         located
             .and_then(|(router, _)| plan::redundancy::revert(self.role.group_config(router)?))
             .unwrap_or_default()
@@ -244,10 +224,8 @@ impl PlacementTask {
         let active_since = active.map(|last| last.decided_at);
         let switchover_reason = status.peer.and_then(|peer| peer.switchover_reason);
         let services = verdict.pair.iter().flat_map(|it| it.here.service_faults());
-        let service = services
-            .map(|it| it.impact)
-            .filter(|it| it.is_local())
-            .max();
+        let impacts = services.map(|it| it.impact);
+        let service = impacts.filter(|it| it.is_local()).max();
         let is_isolated = status
             .interfaces()
             .any(|it| status.link_checks.is_isolated(it));
@@ -286,7 +264,7 @@ impl PlacementTask {
                         && peer_facts.missing_adverts_on.is_empty()
                 }),
             in_maintenance: judgement.is_maintenance() || status.is_settling,
-            is_node_in_maintenance: self.is_in_maintenance(),
+            is_node_in_maintenance: self.is_in_maintenance(self.site.id),
             affinity,
             hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
         }
@@ -298,15 +276,8 @@ impl PlacementTask {
         switchover_reason: Option<SwitchoverReason>,
         active_since: Option<Instant>,
     ) -> PlacementRequest {
-        let state = self.control.state();
-        let now = self.site.maintenance_clock.now(&state, self.clock);
         let peer = self.site.peer();
-        if peer.is_some_and(|peer| {
-            state
-                .maintenance_windows()
-                .active_for(peer.id, now)
-                .is_some()
-        }) {
+        if peer.is_some_and(|peer| self.is_in_maintenance(peer.id)) {
             return PlacementRequest::StayTemporarily;
         }
         let had_for = active_since.map(|since| self.clock.now() - since);
@@ -316,7 +287,7 @@ impl PlacementTask {
     /// The peer's configured priority, without penalties.
     fn peer_base_priority(&self) -> EffectivePriority {
         let running = self.running.get();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
+        let located = self.site.locate(&running.valid).ok();
         let priority = located.and_then(|(router, here)| {
             let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
             plan::redundancy::devices(group, there).find_map(|device| device.vrrp)
@@ -331,8 +302,7 @@ impl PlacementTask {
     /// links where this node is the isolated one.
     fn is_peer_fit(&self, status: &GroupStatus, peer_facts: &NodeFacts) -> bool {
         let running = self.running.get();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
-        let Some((router, here)) = located else {
+        let Ok((router, here)) = self.site.locate(&running.valid) else {
             return false;
         };
         let Some(there) = other_node(router, here) else {
@@ -340,20 +310,16 @@ impl PlacementTask {
         };
         let neighbors = status.weighted_neighbors();
         let lost = neighbors.filter(|neighbor| neighbor.reachability == NeighborReachability::Lost);
-        let without = status
-            .members
-            .iter()
-            .filter(|it| !it.link_up || status.link_checks.is_isolated(it.giid));
+        let members = status.members.iter();
+        let unusable = members.filter(|it| !it.link_up || status.link_checks.is_isolated(it.giid));
         let devices = lost.map(|lost| &lost.device);
-        let devices = devices.chain(without.map(|member| &member.device));
+        let devices = devices.chain(unusable.map(|member| &member.device));
         let cut_off = devices.filter_map(|device| link_of(here, device));
         let cut_off: BTreeSet<_> = cut_off.collect();
         let mut missing = peer_facts.missing_adverts_on.iter();
         let is_of_group = |link| {
-            status
-                .members
-                .iter()
-                .any(|member| member.interfaces.contains(&link))
+            let mut members = status.members.iter();
+            members.any(|member| member.interfaces.contains(&link))
         };
         let is_excused = missing.all(|device| {
             let link = link_of(there, device.as_str());
@@ -368,7 +334,6 @@ impl PlacementTask {
     }
 }
 
-/// This node's effective priority.
 pub(crate) fn local_priority(status: &GroupStatus) -> EffectivePriority {
     EffectivePriority {
         priority: status.priority,

@@ -119,16 +119,12 @@ impl RoleEventHandler {
             // All groups see the same HA links, so only the first group handles these events.
             Event::HaLink { .. } | Event::FailedPeerAddresses(_)
                 if self.group.id != GroupId::First => {}
-            Event::HaLink { name, up, rtt } => {
-                tracing::info!(%name, up, ?rtt, "HA link");
-            }
+            Event::HaLink { name, up, rtt } => tracing::info!(%name, up, ?rtt, "HA link"),
             Event::FailedPeerAddresses(ends) => {
                 self.data_plane.fabric().set_dead_links(&ends);
                 self.control.set_unreachable_addresses(ends);
             }
-            Event::Lateness { by, at } => {
-                tracing::debug!(?by, %at, "heartbeat thread was late");
-            }
+            Event::Lateness { by, at } => tracing::debug!(?by, %at, "heartbeat thread was late"),
         }
     }
 
@@ -146,18 +142,9 @@ impl RoleEventHandler {
     }
 
     fn transition(&self, transition: Transition) {
-        let Transition {
-            from,
-            to,
-            epoch,
-            cause,
-            ..
-        } = transition;
-        let cause = format::cause(
-            cause,
-            &self.site,
-            (&self.group.redundancy.status(), &self.data_plane),
-        );
+        let (from, to, epoch) = (transition.from, transition.to, transition.epoch);
+        let status = self.group.redundancy.status();
+        let cause = format::cause(transition.cause, &self.site, (&status, &self.data_plane));
         let cause = match transition.dual_active {
             Some(report) => format!("{report}: {cause}"),
             None => cause,
@@ -203,10 +190,8 @@ impl RoleEventHandler {
     fn epoch_raised(&self, from: Epoch, epoch: Epoch) {
         tracing::info!(%from, to = %epoch, "active under a newer epoch");
         self.role.send(Some(epoch));
-        let (now, cause) = (
-            self.group.clock.now(),
-            "a newer epoch was known, and this node stays active",
-        );
+        let now = self.group.clock.now();
+        let cause = "a newer epoch was known, and this node stays active";
         self.event_log
             .transition((StateName::Active, StateName::Active), epoch, cause);
         let takeover = Failover {

@@ -16,7 +16,6 @@ use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
 use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
-use crate::plan;
 use crate::process::inputs::{InputChanged, Inputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
@@ -76,7 +75,7 @@ impl Actor for ConditionTracker {
         self.recheck_at = grace_end.filter(|at| *at > now);
         let (running, mut found) = (self.running.get(), Vec::new());
         let mut groups = std::mem::take(&mut self.groups);
-        if let Ok(here) = plan::locate(&running.valid, &self.site.router, &self.site.node) {
+        if let Ok(here) = self.site.locate(&running.valid) {
             groups.resize_with(self.roles.iter().count(), Trackers::new);
             for (role, trackers) in self.roles.iter().zip(&mut groups) {
                 found.extend(self.poll_group(role, here, trackers, services).await);
@@ -114,7 +113,7 @@ impl ConditionTracker {
             let now = self.clock.now();
             let known = before.iter().position(|(known, _)| known == condition);
             let mut tracker = match known {
-                Some(place) => before.swap_remove(place).1,
+                Some(index) => before.swap_remove(index).1,
                 None => tracker(condition, here.0, now),
             };
             // A paused tracker is polled at once, so that it does not miss the event of a failure.
@@ -211,7 +210,7 @@ fn applicable_conditions<'a>(
 
 fn tracker(condition: &Condition, router: &Router, now: Instant) -> Tracker {
     let placement = router.protocols.as_ref().map(|it| it.placement);
-    let (interval, apart) = match condition {
+    let (interval, skew) = match condition {
         Condition::Routing if placement == Some(Placement::Both) => {
             (SLOW_POLL_INTERVAL, RECONNECT_SKEW)
         }
@@ -220,7 +219,7 @@ fn tracker(condition: &Condition, router: &Router, now: Instant) -> Tracker {
         }
         Condition::Process(_) => (SLOW_POLL_INTERVAL, Duration::ZERO),
     };
-    Tracker::new(interval, apart, now)
+    Tracker::new(interval, skew, now)
 }
 
 fn name(condition: &Condition) -> String {

@@ -59,7 +59,6 @@ struct MismatchCounter {
     last: Option<Instant>,
 }
 
-/// The action to take on a divergence.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum DivergenceAction {
     Wait,
@@ -97,10 +96,10 @@ impl DivergenceMonitor {
     /// Waits until a divergence requires this process to restart. Cancel safe.
     pub(crate) async fn wait_for_divergence(&mut self) -> Diverged {
         let mut evidence = MismatchCounter::default();
+        let Some(role) = self.role.clone() else {
+            return std::future::pending().await;
+        };
         loop {
-            let Some(role) = self.role.clone() else {
-                return std::future::pending().await;
-            };
             if self.drift.changed().await.is_err() {
                 // The auditor has stopped because the process is exiting.
                 return std::future::pending().await;
@@ -150,11 +149,9 @@ impl DivergenceMonitor {
         let serves = peer.is_some_and(|peer| peer.state == PeerState::Active);
         let state = self.state.status();
         let mut members = state.members.iter();
-        let is_missing = |heard_ago: Option<Duration>| {
-            heard_ago.is_some_and(|ago| ago > VOTER_UNREACHABLE_AFTER)
-        };
-        let lacks_vote = members
-            .any(|member| member.role == MemberRole::Voter && is_missing(member.last_seen_ago));
+        let lacks_vote = members.any(|it| {
+            it.role == MemberRole::Voter && it.last_seen_ago > Some(VOTER_UNREACHABLE_AFTER)
+        });
         serves && role.gate.epoch().is_none() && !lacks_vote
     }
 }

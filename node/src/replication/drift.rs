@@ -16,7 +16,7 @@ use std::time::Duration;
 use forwarding::RepairCounts;
 use ha::drift::{DifferenceCounts, Precision, Suspect, TableEquality, compare, is_settled};
 use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
-use raft::{Cluster, Health, MemberRole};
+use raft::{Cluster, Health};
 use raft_state::StateGeneration;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, MailboxSender, Shutdown, watch};
@@ -25,11 +25,10 @@ use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 
 use super::install::{AuditRequest, AuditResult};
 use super::publish;
-use crate::process::site::{NodeIdentity, Peer};
+use crate::process::site::{NodeIdentity, Peer, is_voter};
 use crate::roles::Roles;
 pub(crate) use audit_state::AuditState;
 
-/// Interval between session table audits.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Repairs are suspended for this long after a change of role or state generation, because both nodes are republishing
 /// sessions then.
@@ -47,7 +46,6 @@ pub(crate) struct DriftStatus {
     pub(crate) stats: DriftStats,
     /// The log position and checksums of the committed session table.
     pub(crate) committed: CommittedTable,
-    /// The digest of the session processors' tables.
     pub(crate) installed: Digest,
     /// Replication statistics for changes published to the state group.
     pub(crate) outbound: DirectionStats,
@@ -59,19 +57,15 @@ pub(crate) struct DriftStatus {
     pub(crate) collisions: u64,
     /// The time of the last audit; `None` before the first.
     pub(crate) at: Option<Instant>,
-    /// The status of the most recent peer that sent a report.
     peer: Option<PeerStatus>,
 }
 
 impl DriftStatus {
     /// The stored status, if it belongs to `peer`.
     pub(crate) fn status_of(&self, peer: Option<&Peer>) -> Option<&PeerStatus> {
-        self.peer
-            .as_ref()
-            .filter(|status| Some(&status.peer) == peer)
+        self.peer().filter(|status| Some(&status.peer) == peer)
     }
 
-    /// The status of the most recent peer that sent a report.
     pub(crate) const fn peer(&self) -> Option<&PeerStatus> {
         self.peer.as_ref()
     }
@@ -103,11 +97,8 @@ impl DriftStatus {
 /// The peer's latest status report, compared with the local state.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerStatus {
-    /// The node that sent the report.
     pub(crate) peer: Peer,
-    /// The peer's latest report.
     pub(crate) report: Arc<StatusReport>,
-    /// When the report arrived.
     pub(crate) at: Instant,
     /// How the peer's installed tables compare with this node's committed table.
     pub(crate) equality: TableEquality,
@@ -118,7 +109,6 @@ pub(crate) struct PeerStatus {
 }
 
 impl PeerStatus {
-    /// Whether the report is recent enough to use.
     pub(crate) fn is_fresh(&self, now: Instant) -> bool {
         now.saturating_since(self.at) <= MAX_REPORT_AGE
     }
@@ -227,12 +217,11 @@ impl Auditor {
     fn committed_summary(&self, audited: &AuditResult, generation: u64) -> CommittedTable {
         // The table's generation is known only if it did not change during the audit.
         let same = self.cluster.state.status().generation == generation;
-        let cluster_generation = self.cluster.control.state().state_generation();
-        let cluster_generation = cluster_generation
-            .filter(|cluster_generation| same && cluster_generation.generation == generation);
+        let current = self.cluster.control.state().state_generation();
+        let current = current.filter(|it| same && it.generation == generation);
         CommittedTable {
-            generation: cluster_generation.map_or(0, StateGeneration::to_wire),
-            applied: cluster_generation.map_or(0, |_| audited.applied),
+            generation: current.map_or(0, StateGeneration::to_wire),
+            applied: current.map_or(0, |_| audited.applied),
             total: audited.committed_digest.total(),
             content: audited.content.0,
         }
@@ -254,32 +243,28 @@ impl Auditor {
         now: Instant,
     ) -> Vec<Suspect> {
         let oldest = self.status.get().outbound.lag.now;
-        let Some((_, suspects, at)) = &audit_state.listed else {
-            return Vec::new();
-        };
-        if suspects.is_empty() || !self.is_stable(audit_state, now) {
-            return Vec::new();
-        }
-        if is_settled(*at, now, oldest, precision) {
-            suspects.clone()
-        } else {
-            Vec::new()
+        match &audit_state.listed {
+            Some((_, suspects, at))
+                if !suspects.is_empty()
+                    && self.is_stable(audit_state, now)
+                    && is_settled(*at, now, oldest, precision) =>
+            {
+                suspects.clone()
+            }
+            Some(_) | None => Vec::new(),
         }
     }
 
     /// Whether replication is stable on both nodes, so that remaining differences should be repaired.
     fn is_stable(&self, audit_state: &AuditState, now: Instant) -> bool {
         let state = self.cluster.state.status();
-        let votes = state
-            .member(self.site.id)
-            .is_some_and(|member| member.role == MemberRole::Voter);
         let status = self.status.get();
         let peer = self.site.peer();
         let peer = status
             .status_of(peer.as_ref())
-            .filter(|peer| peer.is_fresh(now));
+            .filter(|it| it.is_fresh(now));
         state.health == Health::Ok
-            && votes
+            && is_voter(&state, self.site.id)
             && now.saturating_since(audit_state.since) >= REPAIR_HOLDOFF
             && self.cluster.state.backlog() == 0
             && peer.is_none_or(|peer| peer.report.facts.republish_backlog == 0)
@@ -305,12 +290,8 @@ impl Auditor {
         }
         let at = self.clock.now();
         let set: ShardSet = shards.iter().copied().collect();
-        let held = self
-            .data_plane
-            .replication()
-            .list_sessions(&set)
-            .await
-            .ok()?;
+        let replication = self.data_plane.replication();
+        let held = replication.list_sessions(&set).await.ok()?;
         let suspects = compare(
             held.into_iter().map(|held| (held.id, held.rank)),
             self.cluster.state.ranks_in(&shards),
@@ -352,7 +333,6 @@ async fn request_audit(
         })
 }
 
-/// Adds the audit's confirmed differences and repairs to the statistics.
 fn record_repairs(stats: &mut DriftStats, audited: &AuditResult) {
     stats.sessions_differing = audited.confirmed.len() as u64;
     // No repairs means that the session processors had already converged.

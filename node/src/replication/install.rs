@@ -18,7 +18,6 @@ use types::{Digest, Instant, NeighborRecord, SessionChange};
 
 use super::latency::{LatencyTracer, TraceEvent};
 
-/// Number of sessions installed per batch during a full resync.
 const RESYNC_BATCH_SIZE: usize = 4096;
 
 /// Capacity of the audit queue. The auditor has only one request outstanding.
@@ -37,7 +36,6 @@ pub(crate) struct AuditRequest {
 
 /// The result of an audit: the committed and installed tables at one position of the change stream.
 pub(crate) struct AuditResult {
-    /// The digest of the committed session table.
     pub(crate) committed_digest: Digest,
     /// The checksum of the entire committed state.
     pub(crate) content: Checksum,
@@ -51,11 +49,9 @@ pub(crate) struct AuditResult {
     pub(crate) confirmed: Vec<Suspect>,
     /// The differences submitted for repair, counted by kind.
     pub(crate) found: DifferenceCounts,
-    /// The outcomes of the repairs.
     pub(crate) repaired: RepairCounts,
     /// The time from publishing this node's changes to their commit.
     pub(crate) outbound: Lag,
-    /// The number of full resyncs so far.
     pub(crate) resyncs: u64,
 }
 
@@ -139,10 +135,8 @@ impl Installer {
                     self.tracer.on_committed(&sessions, now);
                 }
                 self.install_neighbors(neighbors).await?;
-                self.data_plane
-                    .replication()
-                    .install(sessions, applied_at)
-                    .await
+                let replication = self.data_plane.replication();
+                replication.install(sessions, applied_at).await
             }
         }
     }
@@ -156,10 +150,8 @@ impl Installer {
             if piece.is_empty() {
                 return Ok(());
             }
-            self.data_plane
-                .replication()
-                .install(piece, self.clock.now())
-                .await?;
+            let replication = self.data_plane.replication();
+            replication.install(piece, self.clock.now()).await?;
         }
     }
 
@@ -167,10 +159,8 @@ impl Installer {
         if neighbors.is_empty() {
             return Ok(());
         }
-        self.data_plane
-            .replication()
-            .install_neighbors(neighbors)
-            .await
+        let replication = self.data_plane.replication();
+        replication.install_neighbors(neighbors).await
     }
 
     fn take_traces(&mut self) {
@@ -233,11 +223,8 @@ fn confirm_suspects(audit: &AuditRequest, committed: &ClusterState) -> (Vec<Susp
         local_rank: suspect.installed,
         committed: committed.session(suspect.id),
     };
-    let repairs = confirmed
-        .iter()
-        .take(audit.max_repairs)
-        .map(repair)
-        .collect();
+    let within_limit = confirmed.iter().take(audit.max_repairs);
+    let repairs = within_limit.map(repair).collect();
     (confirmed, repairs)
 }
 

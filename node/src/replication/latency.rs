@@ -20,16 +20,12 @@ const TRACE_TIMEOUT: Duration = Duration::from_mins(1);
 /// An event about a session change that is traced to measure replication latency.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum TraceEvent {
-    /// The change was published to the state group.
     Published {
-        /// The session that changed.
         id: SessionId,
         /// The change's epoch and version.
         rank: Rank,
-        /// When the change was published.
         at: Instant,
     },
-    /// The state group refused the change.
     Refused(SessionId),
 }
 
@@ -41,7 +37,6 @@ pub(crate) struct LatencyTracer {
 }
 
 impl LatencyTracer {
-    /// Starts or stops tracing a change.
     pub(crate) fn handle(&mut self, trace: TraceEvent) {
         match trace {
             TraceEvent::Published { id, rank, at } => {

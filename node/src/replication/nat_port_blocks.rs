@@ -111,10 +111,8 @@ impl PortBlocks {
 
     /// Takes more blocks provisionally, without a grant.
     fn take_provisional(&mut self, address: IpAddr) {
-        let taken = self
-            .provisional
-            .get(&address)
-            .map_or(&[][..], Vec::as_slice);
+        let taken = self.provisional.get(&address);
+        let taken = taken.map_or(&[][..], Vec::as_slice);
         // A new cluster generation revokes all blocks that were not granted in it, so check which ones remain.
         let taken = self.data_plane.nat_ports().granted(address, taken);
         let more =
@@ -160,12 +158,8 @@ impl PortBlocks {
 
     /// The IDs of this node and its peer. Without a peer, any other ID will do, since no conflict is possible.
     fn pair(&self) -> (NodeId, NodeId) {
-        let local_id = self.site.id;
-        let other = self
-            .site
-            .peer()
-            .map_or(NodeId(local_id.0 ^ 1), |peer| peer.id);
-        (local_id, other)
+        let peer = self.site.peer().map(|it| it.id);
+        (self.site.id, peer.unwrap_or(NodeId(self.site.id.0 ^ 1)))
     }
 }
 

@@ -11,8 +11,7 @@ use raft::{Cluster, Health};
 use runtime::{Actor, Clock, Mailbox, MailboxSender, actor};
 use types::{Epoch, Instant, NeighborRecord, SessionChange, SessionId};
 
-use super::latency;
-use super::latency::TraceEvent;
+use super::latency::{self, TraceEvent};
 
 /// Capacity of the data plane's event queue, in batches. When it is full, the data plane merges changes by session.
 pub(crate) const EVENT_QUEUE_CAPACITY: usize = 256;

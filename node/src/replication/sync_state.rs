@@ -42,10 +42,8 @@ pub(crate) struct SyncProgress {
 impl SyncProgress {
     /// Updates `is_behind`, unless the entries of the last checkpoint still have time to be applied.
     fn check_log(&mut self, applied: u64, last_log: u64, now: Instant) {
-        if self
-            .checkpoint
-            .is_none_or(|(_, at)| now - at >= APPLY_TIMEOUT)
-        {
+        let is_recent = |(_, at): (u64, Instant)| now - at < APPLY_TIMEOUT;
+        if !self.checkpoint.is_some_and(is_recent) {
             let due = self.checkpoint.map_or(last_log, |(index, _)| index);
             self.is_behind = applied < due.min(last_log);
             self.checkpoint = Some((last_log, now));
@@ -78,9 +76,8 @@ impl Actor for SyncMonitor {
                 if gate.role().is_some() {
                     tracing::info!(%sync_state, ?group, "session sync state changed");
                 }
-                self.data_plane
-                    .replication()
-                    .set_sync_state(group, sync_state);
+                let replication = self.data_plane.replication();
+                replication.set_sync_state(group, sync_state);
             }
         }
         self.progress.poll_at = match self.progress.checkpoint {

@@ -34,7 +34,7 @@ fn of_assertion(
 pub(super) fn broken(
     assertion: &Assertion,
     example: &Counterexample,
-    words: &Vocabulary,
+    vocabulary: &Vocabulary,
 ) -> Problem {
     let cause = match (example.rule, &example.service) {
         (Some(rule), _) => format!("firewall rule {rule}"),
@@ -42,7 +42,7 @@ pub(super) fn broken(
         (None, None) if example.target == Target::Router => "the router's access policy".to_owned(),
         (None, None) => "the default, because no service or rule matches".to_owned(),
     };
-    let flow = words.flow(example);
+    let flow = vocabulary.flow(example);
     let reason = match assertion.reaches {
         Reaches::Never => format!("it is broken: {flow} is allowed by {cause}"),
         Reaches::Always if example.is_deliverable => {
@@ -53,22 +53,14 @@ pub(super) fn broken(
         }
         Reaches::Always => format!("it is broken: {flow} has no usable route"),
     };
-    of_assertion(
-        assertion,
-        Severity::Error,
-        reason,
-        "correct the policy, or change the assertion",
-    )
+    let next_step = "correct the policy, or change the assertion";
+    of_assertion(assertion, Severity::Error, reason, next_step)
 }
 
 pub(super) fn unchecked(assertion: &Assertion) -> Problem {
     let reason = "the policy is too large to check it".to_owned();
-    of_assertion(
-        assertion,
-        Severity::Error,
-        reason,
-        "combine rules with sets, or delete the assertion",
-    )
+    let next_step = "combine rules with sets, or delete the assertion";
+    of_assertion(assertion, Severity::Error, reason, next_step)
 }
 
 pub(super) fn vacuous(assertion: &Assertion) -> Problem {
@@ -86,12 +78,8 @@ pub(super) fn too_large() -> Problem {
 }
 
 pub(super) fn lockout(service: &str, senders: &[String]) -> Problem {
-    let mut who = senders
-        .iter()
-        .take(NAMED)
-        .cloned()
-        .collect::<Vec<_>>()
-        .join(", ");
+    let named: Vec<_> = senders.iter().take(NAMED).cloned().collect();
+    let mut who = named.join(", ");
     if senders.len() > NAMED {
         who += " and others";
     }

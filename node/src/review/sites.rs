@@ -42,13 +42,8 @@ impl StandIns {
     pub(super) fn new<'a>(configurations: impl Iterator<Item = &'a Valid>, router: &str) -> Self {
         let (mut members, mut leases) = (BTreeMap::new(), BTreeMap::new());
         for valid in configurations {
-            for set in valid
-                .authority()
-                .firewall
-                .address_sets
-                .iter()
-                .filter(|it| it.is_fetched())
-            {
+            let sets = &valid.authority().firewall.address_sets;
+            for set in sets.iter().filter(|it| it.is_fetched()) {
                 let offset = u32::try_from(members.len() + 1).unwrap_or_default();
                 let v4 = IpAddr::from(Ipv4Addr::from_bits(MEMBERS_V4.to_bits() + offset));
                 let v6 = IpAddr::from(Ipv6Addr::from_bits(
@@ -79,23 +74,17 @@ impl StandIns {
         if self.leases.is_empty() {
             return Cow::Borrowed(valid);
         }
-        let clients = valid
-            .router(self.router.as_str())
-            .into_iter()
-            .flat_map(clients);
+        let router = valid.router(self.router.as_str());
+        let clients = router.into_iter().flat_map(clients);
         let leases = clients.filter_map(|it| Some((it.giid, self.leases.get(&it.name)?.clone())));
         Cow::Owned(valid.with_leases(self.router.as_str(), &leases.collect()))
     }
 
     pub(super) fn fetched(&self, valid: &Valid) -> Fetched {
         let sets = valid.authority().firewall.address_sets.iter();
-        sets.filter_map(|it| {
-            Some((
-                it.name.clone(),
-                Arc::clone(self.members.get(&identity(it))?),
-            ))
-        })
-        .collect()
+        let members = |set: &AddressSet| self.members.get(&identity(set)).cloned();
+        sets.filter_map(|it| Some((it.name.clone(), members(it)?)))
+            .collect()
     }
 
     /// What each stand-in is called in a message.
@@ -116,11 +105,8 @@ impl StandIns {
 
     /// Whether the real addresses behind a stand-in could change what `conditions` match.
     pub(super) fn is_named_by(&self, conditions: &FlowMatch) -> bool {
-        let mut sets = conditions
-            .source
-            .include
-            .iter()
-            .chain(&conditions.destination.include);
+        let sources = conditions.source.include.iter();
+        let mut sets = sources.chain(&conditions.destination.include);
         sets.any(|set| self.members.values().any(|it| Arc::ptr_eq(it, set)))
     }
 
@@ -167,15 +153,12 @@ fn clients(router: &Router) -> impl Iterator<Item = &NetworkInterface> {
 /// The first node, and the second one if it has an interface of its own or lacks one.
 pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
     let has_own = |node: &Node| {
-        node.device_interfaces
-            .iter()
-            .any(|it| !it.is_shared() && it.host_device.is_none())
+        let mut devices = node.device_interfaces.iter();
+        devices.any(|it| !it.is_shared() && it.host_device.is_none())
     };
     let differ = router.nodes.iter().any(has_own);
-    router
-        .nodes
-        .iter()
-        .take(if differ { usize::MAX } else { 1 })
+    let count = if differ { usize::MAX } else { 1 };
+    router.nodes.iter().take(count)
 }
 
 /// For each prefix, one route with the next hops of all its static routes.
@@ -185,11 +168,8 @@ fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
         *counts.entry(route.prefix).or_default() += 1;
     }
     let mut hops = BTreeMap::<_, Vec<_>>::new();
-    for route in intent
-        .fixed
-        .iter()
-        .filter(|it| counts.get(&it.prefix) > Some(&1))
-    {
+    let routes = intent.fixed.iter();
+    for route in routes.filter(|it| counts.get(&it.prefix) > Some(&1)) {
         let alone = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
         let path = alone.get(route.prefix.trunc());
         hops.entry(route.prefix.trunc())
@@ -198,10 +178,8 @@ fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
     }
     let mut all = fib::Fib::default();
     for (prefix, hops) in hops.into_iter().filter(|(_, hops)| !hops.is_empty()) {
-        all.offer(
-            prefix,
-            fib::Path::new(fib::Origin::Static, 1, fib::Target::Hops(hops)),
-        );
+        let path = fib::Path::new(fib::Origin::Static, 1, fib::Target::Hops(hops));
+        all.offer(prefix, path);
     }
     all
 }
@@ -209,22 +187,14 @@ fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
 /// The interfaces with an active OSPF instance or a route to a BGP neighbour.
 fn learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
     let protocols = router.protocols.iter();
-    let ospf = protocols
-        .clone()
-        .flat_map(|it| &it.ospf)
-        .flat_map(|it| &it.interfaces);
-    let neighbors = protocols
-        .flat_map(|it| &it.bgp)
-        .flat_map(|it| &it.neighbors);
+    let instances = protocols.clone().flat_map(|it| &it.ospf);
+    let ospf = instances.flat_map(|it| &it.interfaces);
+    let ospf = ospf.filter(|it| !it.is_passive).map(|it| it.giid);
+    let speakers = protocols.flat_map(|it| &it.bgp);
+    let neighbors = speakers.flat_map(|it| &it.neighbors);
     let paths = neighbors.filter_map(|it| topology.plan.fib.lookup(it.address));
-    let bgp = paths
-        .flat_map(|it| it.path.target().hops())
-        .map(|it| it.interface);
-    let mut all: Vec<_> = ospf
-        .filter(|it| !it.is_passive)
-        .map(|it| it.giid)
-        .chain(bgp)
-        .collect();
+    let hops = paths.flat_map(|it| it.path.target().hops());
+    let mut all: Vec<_> = ospf.chain(hops.map(|it| it.interface)).collect();
     all.retain(|it| topology.by_giid(*it).is_some());
     all.sort_unstable();
     all.dedup();

@@ -32,10 +32,8 @@ pub(crate) struct Role {
 /// Why the peer cannot take the role.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum SwitchoverError {
-    /// This node is not active, so it has no role to hand over.
     #[error("this node is not the active one")]
     NotActive,
-    /// No heartbeats arrive from the peer.
     #[error("the other node is unreachable on every HA link; see 'tandem show ha links'")]
     PeerUnreachable,
     /// The peer is in a state in which it cannot forward.
@@ -43,14 +41,12 @@ pub(crate) enum SwitchoverError {
     NotReady(PeerState),
 }
 
-/// The result of handing over the active role.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SwitchoverOutcome {
     /// Another node is active, and this node has finished draining.
     Taken(Handover),
     /// This node is active again: no other node took the role, or kept it.
     Returned,
-    /// The process is shutting down.
     ShuttingDown,
     /// No other node has taken the role yet.
     Pending,
@@ -125,7 +121,6 @@ impl Role {
         plan::redundancy::find_group_config(router, (self.id, &self.name))
     }
 
-    /// Whether this node is active for the group.
     pub(crate) fn is_active(&self) -> bool {
         self.gate.role().is_some()
     }
@@ -133,9 +128,8 @@ impl Role {
     /// Whether this node holds the role only temporarily, and the peer expects it back.
     pub(crate) fn is_temporarily_active(&self) -> bool {
         let status = self.redundancy.status();
-        let had_for = status
-            .last_transition
-            .map(|last| self.clock.now() - last.decided_at);
+        let last = status.last_transition;
+        let had_for = last.map(|last| self.clock.now() - last.decided_at);
         let reason = status.peer.and_then(|peer| peer.switchover_reason);
         let wish = PlacementRequest::from_switchover(reason, had_for.unwrap_or_default());
         matches!(
@@ -201,19 +195,16 @@ impl Role {
     ) -> SwitchoverOutcome {
         let deadline = self.clock.now() + timeout;
         while self.clock.now() < deadline {
-            self.clock
-                .wait_until(Some(self.clock.now() + POLL_INTERVAL))
-                .await;
+            let poll_at = self.clock.now() + POLL_INTERVAL;
+            self.clock.wait_until(Some(poll_at)).await;
             let status = self.redundancy.status();
             match outcome(&status, started_at) {
                 SwitchoverOutcome::Taken(_) if self.gate.epoch().is_some() => {}
                 SwitchoverOutcome::Pending if keep_waiting(&status) => {}
-                SwitchoverOutcome::Pending => return SwitchoverOutcome::Pending,
                 ended @ (SwitchoverOutcome::Taken(_)
                 | SwitchoverOutcome::Returned
-                | SwitchoverOutcome::ShuttingDown) => {
-                    return ended;
-                }
+                | SwitchoverOutcome::ShuttingDown
+                | SwitchoverOutcome::Pending) => return ended,
             }
         }
         SwitchoverOutcome::Pending

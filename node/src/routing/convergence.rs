@@ -13,7 +13,6 @@ use crate::roles::switchover::Role;
 
 /// Capacity of the queue of convergence records that wait for a quorum. Further records appear only in this node's log.
 pub(super) const RECORD_QUEUE_CAPACITY: usize = 32;
-/// Delay between attempts to commit a record.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Builds the convergence record of a sweep; `None` if this node is not active for `role` or the protocol was

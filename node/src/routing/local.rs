@@ -40,7 +40,6 @@ pub(super) struct LocalStack {
     collisions: frr::CollisionGuard,
 }
 
-/// The inputs of FRR's plan.
 pub(super) struct StackInputs {
     pub(super) intent: Arc<RoutingIntent>,
     pub(super) dependent: Vec<DependentRoute>,
@@ -57,7 +56,7 @@ struct StackInstance {
     /// The time of the last daemon failure after which `home` was checked.
     checked_failure: Option<Instant>,
     speaker: Arc<RoutingPuntFilter>,
-    orders: watch::Sender<DesiredState>,
+    desired: watch::Sender<DesiredState>,
     events: Mailbox<Event>,
     status: watch::Receiver<Status>,
     tasks: JoinSet<()>,
@@ -79,10 +78,8 @@ impl LocalStack {
 
     /// Returns the configuration event for the RIB, if `protocols` has changed it.
     pub(super) fn configure(&mut self, protocols: &Protocols) -> Option<Event> {
-        let event = Some(Event::Configured(
-            configured_origins(protocols).collect(),
-            protocols.hold_fib_time,
-        ));
+        let origins = configured_origins(protocols).collect();
+        let event = Some(Event::Configured(origins, protocols.hold_fib_time));
         let before = std::mem::replace(&mut self.configured, event.clone());
         event.filter(|_| before != self.configured)
     }
@@ -115,12 +112,7 @@ impl LocalStack {
         let bgp = intent.protocols.as_ref().and_then(|it| it.bgp.as_ref());
         let asks = bgp.is_some_and(|bgp| bgp.restart == RestartMode::Enabled);
         let record = |sweep: routing::Sweep| {
-            let routing::Sweep {
-                swept,
-                kept,
-                held_for,
-                ..
-            } = sweep;
+            let (swept, kept, held_for) = (sweep.swept, sweep.kept, sweep.held_for);
             let (protocol, cause) = (sweep.origin.as_str(), &sweep.cause);
             tracing::info!(
                 event = "sweep",
@@ -131,10 +123,8 @@ impl LocalStack {
                 kept,
                 "stale routes swept"
             );
-            let non_helpers = self
-                .announced
-                .iter()
-                .filter(|(_, (_, helps))| !(asks && *helps));
+            let announced = self.announced.iter();
+            let non_helpers = announced.filter(|(_, (_, helps))| !(asks && *helps));
             let away = non_helpers.filter_map(|(neighbor, (since, _))| {
                 let away = held_for.checked_sub(clock.now() - *since)?;
                 (sweep.origin == Origin::Bgp).then_some((*neighbor, millis(away)))
@@ -185,8 +175,8 @@ impl LocalStack {
         let Some(run) = &self.run else { return };
         let protocols = self.rib.protocols().iter();
         let holding = protocols.filter(|(_, protocol)| protocol.holds_since().is_some());
-        run.orders.send_if_changed(DesiredState {
-            plan: Arc::clone(&run.orders.get().plan),
+        run.desired.send_if_changed(DesiredState {
+            plan: Arc::clone(&run.desired.get().plan),
             may_start: version.is_some(),
             down,
             converging: holding.map(|(origin, _)| *origin).collect(),
@@ -198,23 +188,13 @@ impl LocalStack {
     fn guard_restarts(&mut self, intent: &RoutingIntent, now: Instant) {
         let status = self.status();
         let Some(run) = &mut self.run else { return };
-        let is_held = self
-            .rib
-            .protocols()
-            .get(&Origin::Bgp)
-            .is_some_and(|it| it.holds_since().is_some());
-        let bgp = intent
-            .protocols
-            .iter()
-            .flat_map(|it| &it.bgp)
-            .filter(|it| is_held && it.restart == RestartMode::Enabled);
-        let neighbors = bgp
-            .flat_map(|it| &it.neighbors)
-            .filter(|it| !it.is_passive)
-            .map(|it| it.address);
-        let refused = self
-            .collisions
-            .refused(neighbors, &status.observation.sessions, now);
+        let protocol = self.rib.protocols().get(&Origin::Bgp);
+        let is_held = protocol.is_some_and(|it| it.holds_since().is_some());
+        let bgp = intent.protocols.iter().flat_map(|it| &it.bgp);
+        let bgp = bgp.filter(|it| is_held && it.restart == RestartMode::Enabled);
+        let neighbors = bgp.flat_map(|it| &it.neighbors).filter(|it| !it.is_passive);
+        let (addresses, sessions) = (neighbors.map(|it| it.address), &status.observation.sessions);
+        let refused = self.collisions.refused(addresses, sessions, now);
         if refused != run.speaker.outgoing_only || status.restarting != run.speaker.restarting {
             let speaker = Arc::make_mut(&mut run.speaker);
             (speaker.outgoing_only, speaker.restarting) = (refused, status.restarting);
@@ -225,19 +205,14 @@ impl LocalStack {
         let sessions = self.status().observation.sessions.into_iter();
         let served = sessions.filter(|session| session.up_for.is_some() && session.sent > 0);
         let announced = served.map(|session| {
-            let known = self.announced.get(&session.neighbor);
-            (
-                session.neighbor,
-                known
-                    .copied()
-                    .unwrap_or((now, session.has_graceful_restart)),
-            )
+            let known = self.announced.get(&session.neighbor).copied();
+            let state = known.unwrap_or((now, session.has_graceful_restart));
+            (session.neighbor, state)
         });
         self.announced = announced.collect();
     }
 }
 
-/// The route origins of the protocols configured in `protocols`.
 pub(super) fn configured_origins(protocols: &Protocols) -> impl Iterator<Item = Origin> {
     let bgp = protocols.bgp.iter().map(|_| Origin::Bgp);
     bgp.chain(protocols.ospf.iter().map(|_| Origin::Ospf))
@@ -254,14 +229,10 @@ impl StackInstance {
         let stack = Stack::prepare(folders, &inputs.intent.punt_interfaces, ctx.clock).await?;
         let mut tasks = JoinSet::new();
         let (namespace, ends) = stack.veth_pairs();
-        for &frr::VethPair {
-            giid,
-            data_plane_ifindex,
-            ..
-        } in ends
-        {
+        for end in ends {
+            let (giid, ifindex) = (end.giid, end.data_plane_ifindex);
             let punt_interface = namespace
-                .run(move || forwarding::PuntPort::open(giid, data_plane_ifindex))
+                .run(move || forwarding::PuntPort::open(giid, ifindex))
                 .await?;
             let serving = ctx.data_plane.punt().serve(punt_interface);
             tasks.spawn(async move {
@@ -270,36 +241,31 @@ impl StackInstance {
                 }
             });
         }
-        let ((outlet, events), (status_tx, status)) = (
-            mailbox(EVENT_QUEUE_CAPACITY),
-            watch::channel(Status::default()),
-        );
+        let (outlet, events) = mailbox(EVENT_QUEUE_CAPACITY);
+        let (status_tx, status) = watch::channel(Status::default());
         let mut run = Self {
             inputs,
             version: version.unwrap_or(frr::Version::OLDEST),
             home,
             checked_failure: None,
             speaker: Arc::default(),
-            orders: watch::Sender::default(),
+            desired: watch::Sender::default(),
             events,
             status,
             tasks,
         };
         run.replan();
         run.tasks
-            .spawn(stack.run(run.orders.subscribe(), outlet, status_tx));
+            .spawn(stack.run(run.desired.subscribe(), outlet, status_tx));
         Ok(run)
     }
 
     /// Whether a daemon has exited and cannot create its socket again, because `usual` has become unwritable.
     fn needs_new_home(&mut self, usual: &Path) -> bool {
-        let latest = self
-            .status
-            .get()
-            .daemons
-            .values()
-            .filter_map(|it| Some(it.last_failure.as_ref()?.0))
-            .max();
+        let status = self.status.get();
+        let daemons = status.daemons.values();
+        let failures = daemons.filter_map(|it| it.last_failure.as_ref());
+        let latest = failures.map(|it| it.0).max();
         std::mem::replace(&mut self.checked_failure, latest) != latest
             && self.home == usual
             && socket_directory::choose(usual) != usual
@@ -321,11 +287,8 @@ impl StackInstance {
             return;
         };
         let held = dependent.iter().filter(|route| !route.is_lost);
-        let statics = intent
-            .fixed
-            .iter()
-            .cloned()
-            .chain(held.map(|it| (*it).into()));
+        let fixed = intent.fixed.iter().cloned();
+        let statics = fixed.chain(held.map(|it| (*it).into()));
         let setting = PlanInputs {
             protocols,
             interfaces: &intent.punt_interfaces,
@@ -335,14 +298,9 @@ impl StackInstance {
             version: self.version,
         };
         let with_bfd = setting.neighbors().filter(|it| it.bfd.is_some());
+        let pim = protocols.pim.iter().flat_map(|it| &it.interfaces);
         self.speaker = Arc::new(RoutingPuntFilter {
-            pim: protocols
-                .pim
-                .iter()
-                .flat_map(|it| &it.interfaces)
-                .filter(|it| !it.is_passive)
-                .map(|it| it.giid)
-                .collect(),
+            pim: pim.filter(|it| !it.is_passive).map(|it| it.giid).collect(),
             bgp: setting.neighbors().map(|it| it.address).collect(),
             outgoing_only: BTreeSet::new(),
             loopbacks: protocols.loopbacks.iter().copied().collect(),
@@ -351,6 +309,6 @@ impl StackInstance {
             ospf: setting.adjacent().map(|(_, interface)| interface).collect(),
         });
         let plan = Arc::new(Plan::new(setting));
-        self.orders.send_modify(|orders| orders.plan = plan);
+        self.desired.send_modify(|desired| desired.plan = plan);
     }
 }

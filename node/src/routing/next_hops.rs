@@ -85,15 +85,15 @@ impl Monitor {
     }
 
     /// Updates [`Monitor::state`] if a poll is due.
-    pub(super) fn poll(&mut self, around: &RoutingContext) {
-        let now = around.clock.now();
+    pub(super) fn poll(&mut self, ctx: &RoutingContext) {
+        let now = ctx.clock.now();
         if self.poll_at.is_none_or(|at| now < at) {
             return;
         }
         let interfaces = if self.is_idle() {
             Vec::new()
         } else {
-            around.data_plane.interfaces().list()
+            ctx.data_plane.interfaces().list()
         };
         let down = interfaces
             .iter()
@@ -104,15 +104,10 @@ impl Monitor {
             .filter(|hop| !hop.is_closed() && !links_down.contains(&hop.interface))
             .copied()
             .collect();
-        let statuses = around.roles.statuses();
+        let statuses = ctx.roles.statuses();
         let mut dead = lost_gateways(statuses.iter().flat_map(|it| &it.neighbors), &interfaces);
-        dead.extend(
-            around
-                .data_plane
-                .routes()
-                .unresponsive_gateways()
-                .intersection(&probed),
-        );
+        let unresponsive = ctx.data_plane.routes().unresponsive_gateways();
+        dead.extend(unresponsive.intersection(&probed));
         let dead = held(&mut self.failing_gateways, dead.into_iter(), now);
         let mut next = NextHops {
             probed,
@@ -121,21 +116,17 @@ impl Monitor {
             live_routes: self.state.live_routes.clone(),
             ..NextHops::default()
         };
-        self.update_paths(around, &interfaces, &mut next);
+        self.update_paths(ctx, &interfaces, &mut next);
         if std::mem::take(&mut self.is_reconfigured) || next != *self.state {
             self.replace_state(next);
         }
-        let period = if self.is_steady(around) {
-            IDLE_POLL
-        } else {
-            POLL
-        };
-        self.poll_at = (!self.is_idle()).then(|| around.clock.next_tick(period));
+        let period = if self.is_steady(ctx) { IDLE_POLL } else { POLL };
+        self.poll_at = (!self.is_idle()).then(|| ctx.clock.next_tick(period));
     }
 
     /// Whether every link is up, and every probe that this node sends has been answered.
-    fn is_steady(&self, around: &RoutingContext) -> bool {
-        let responsive = around.data_plane.routes().responsive_gateways();
+    fn is_steady(&self, ctx: &RoutingContext) -> bool {
+        let responsive = ctx.data_plane.routes().responsive_gateways();
         let mut silent = self.state.probed.difference(&responsive);
         self.failing_links.is_empty()
             && self.failing_gateways.is_empty()
@@ -146,7 +137,7 @@ impl Monitor {
     /// Adds the peer's failures and the results of reachability probes to `next`.
     fn update_paths(
         &mut self,
-        around: &RoutingContext,
+        ctx: &RoutingContext,
         interfaces: &[InterfaceStatus],
         next: &mut NextHops,
     ) {
@@ -156,13 +147,13 @@ impl Monitor {
         // The first poll after a takeover still adopts the peer's last report.
         let mut standby = std::mem::replace(&mut self.standby, current.map(|it| it.giid).collect());
         standby.extend(&self.standby);
-        self.peer.update(around, &next.probed, &standby);
+        self.peer.update(ctx, &next.probed, &standby);
         next.dead.extend(&self.peer.dead_gateways);
-        let routing = around.view.get().routing.clone();
+        let routing = ctx.view.get().routing.clone();
         let route = |target| lookup(&routing, &self.intent, target);
         let seen = Observations {
-            now: around.clock.now(),
-            results: around.data_plane.routes().probe_results(),
+            now: ctx.clock.now(),
+            results: ctx.data_plane.routes().probe_results(),
             standby: &standby,
             peer_failures: &self.peer.reported,
             route: &route,
@@ -172,16 +163,10 @@ impl Monitor {
 
     /// The IDs of dead gateways and failed paths, for the peer.
     pub(super) fn failures(&self) -> Vec<u64> {
-        let gateways = self
-            .state
-            .dead
-            .intersection(&self.state.probed)
-            .copied()
-            .map(gateway_id);
-        gateways
-            .chain(self.services.failures())
-            .take(MAX_REPORTED)
-            .collect()
+        let dead = self.state.dead.intersection(&self.state.probed);
+        let gateways = dead.copied().map(gateway_id);
+        let ids = gateways.chain(self.services.failures());
+        ids.take(MAX_REPORTED).collect()
     }
 
     fn replace_state(&mut self, mut next: NextHops) {
@@ -210,31 +195,21 @@ impl Monitor {
     ) -> BTreeSet<String> {
         let is_live = |hop: &Hop| self.state.is_live(*hop);
 
-        let fixed = self
-            .intent
-            .fixed
-            .iter()
-            .zip(&self.routes)
-            .filter(|(_, hop)| !hop.iter().all(is_live));
+        let fixed = self.intent.fixed.iter().zip(&self.routes);
+        let fixed = fixed.filter(|(_, hop)| !hop.iter().all(is_live));
         let lost = dependent.iter().filter(|it| it.is_lost).map(|it| it.prefix);
-        let prefixes = fixed
-            .map(|(route, _)| route.prefix)
-            .chain(lost)
-            .filter(|prefix| {
-                let address = prefix.network();
-                // The host route to a tracked address carries only probes.
-                let is_probe = prefix.prefix_len() == prefix.max_prefix_len()
-                    && dependent.iter().any(|it| it.gateway == address);
-                !is_probe && !lookup(routing, &self.intent, address).iter().any(is_live)
-            });
-        let services = self
-            .services
-            .unreachable
-            .iter()
-            .map(|name| format!("service {name}"));
-        services
-            .chain(prefixes.map(|prefix| format!("route {prefix}")))
-            .collect()
+        let prefixes = fixed.map(|(route, _)| route.prefix).chain(lost);
+        let prefixes = prefixes.filter(|prefix| {
+            let address = prefix.network();
+            // The host route to a tracked address carries only probes.
+            let is_probe = prefix.prefix_len() == prefix.max_prefix_len()
+                && dependent.iter().any(|it| it.gateway == address);
+            !is_probe && !lookup(routing, &self.intent, address).iter().any(is_live)
+        });
+        let services = self.services.unreachable.iter();
+        let services = services.map(|name| format!("service {name}"));
+        let routes = prefixes.map(|prefix| format!("route {prefix}"));
+        services.chain(routes).collect()
     }
 }
 
@@ -250,13 +225,8 @@ pub(crate) fn with_routes_of(intent: &RoutingIntent, state: &NextHops) -> NextHo
 
 fn next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop> {
     let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
-    let hop = *fib
-        .iter()
-        .find(|it| it.prefix == route.prefix.trunc())?
-        .path
-        .target()
-        .hops()
-        .first()?;
+    let found = fib.iter().find(|it| it.prefix == route.prefix.trunc())?;
+    let hop = *found.path.target().hops().first()?;
     Some(Hop {
         interface: hop.interface,
         neighbor: hop.gateway.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
@@ -291,11 +261,8 @@ fn held_for<T: Copy + Ord>(
     hold: Duration,
     now: Instant,
 ) -> BTreeSet<T> {
-    since
-        .iter()
-        .filter(|(_, since)| now - **since >= hold)
-        .map(|(it, _)| *it)
-        .collect()
+    let expired = since.iter().filter(|(_, since)| now - **since >= hold);
+    expired.map(|(it, _)| *it).collect()
 }
 
 /// Gateways that are tracked and lost, or behind which every tracked host is lost.
@@ -319,8 +286,6 @@ fn lost_gateways<'a>(
                 .or_insert(true) &= target.reachability != NeighborReachability::Reached;
         }
     }
-    all_lost
-        .into_iter()
-        .filter_map(|((hop, _), is_lost)| is_lost.then_some(hop))
-        .collect()
+    all_lost.retain(|_, is_lost| *is_lost);
+    all_lost.into_keys().map(|(hop, _)| hop).collect()
 }

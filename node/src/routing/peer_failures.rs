@@ -25,13 +25,13 @@ impl PeerFailures {
     /// `standby` are the interfaces on which the peer is active.
     pub(super) fn update(
         &mut self,
-        around: &RoutingContext,
+        ctx: &RoutingContext,
         probed: &BTreeSet<Hop>,
         standby: &BTreeSet<Giid>,
     ) {
-        let peer = around.site.peer().filter(|_| !standby.is_empty());
-        if let Some((report, at)) = peer
-            .and_then(|it| status_message::latest_if_new(&around.state, it.id, self.received_at))
+        let peer = ctx.site.peer().filter(|_| !standby.is_empty());
+        if let Some((report, at)) =
+            peer.and_then(|it| status_message::latest_if_new(&ctx.state, it.id, self.received_at))
         {
             self.reported = report.facts.traffic.failed_paths.into_iter().collect();
             self.received_at = Some(at);
@@ -43,12 +43,9 @@ impl PeerFailures {
                 self.dead_gateways.contains(hop)
             }
         };
-        let answering = around.data_plane.routes().responsive_gateways();
-        self.dead_gateways = probed
-            .difference(&answering)
-            .copied()
-            .filter(is_dead)
-            .collect();
+        let answering = ctx.data_plane.routes().responsive_gateways();
+        let silent = probed.difference(&answering).copied();
+        self.dead_gateways = silent.filter(is_dead).collect();
     }
 }
 
@@ -58,10 +55,7 @@ pub(super) fn gateway_id(hop: Hop) -> u64 {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
     };
-    address
-        .octets()
-        .iter()
-        .fold(mix(!u64::from(hop.interface.0)), |hash, byte| {
-            mix(hash ^ u64::from(*byte))
-        })
+    let seed = mix(!u64::from(hop.interface.0));
+    let bytes = address.octets().into_iter();
+    bytes.fold(seed, |hash, byte| mix(hash ^ u64::from(byte)))
 }

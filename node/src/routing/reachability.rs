@@ -25,11 +25,8 @@ impl Verdict {
         results: &BTreeMap<ProbeTarget, ProbeResult>,
         now: Instant,
     ) -> Self {
-        let outcomes: Vec<_> = settings
-            .probes
-            .iter()
-            .map(|it| passes(it, via, results))
-            .collect();
+        let probes = settings.probes.iter();
+        let outcomes: Vec<_> = probes.map(|it| passes(it, via, results)).collect();
         let since = match self {
             _ if outcomes.contains(&Some(false)) => return Self::Failed,
             _ if outcomes.contains(&None) => return self,
@@ -47,10 +44,8 @@ impl Verdict {
 
 /// What `probe` pings through `via`. A hop without a gateway has the unspecified address of its family.
 pub(super) fn targets(probe: &ProbeProfile, via: Hop) -> impl Iterator<Item = ProbeTarget> {
-    let of_family = probe
-        .addresses
-        .iter()
-        .filter(move |it| it.is_ipv4() == via.neighbor.is_ipv4());
+    let addresses = probe.addresses.iter();
+    let of_family = addresses.filter(move |it| it.is_ipv4() == via.neighbor.is_ipv4());
     of_family.map(move |&address| ProbeTarget {
         address,
         hop: if via.is_closed() {

@@ -5,10 +5,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use fib::Fib;
-use raft::{Health, MemberRole};
+use raft::Health;
 use types::Instant;
 
 use super::RoutingContext;
+use crate::process::site::is_voter;
 
 /// The replicated routes count as lagging after matching no recent local version for this long.
 const MAX_REPLICA_LAG: Duration = Duration::from_secs(5);
@@ -30,9 +31,7 @@ impl Replica {
             return None;
         }
         let status = ctx.state.status();
-        let me = status.member(ctx.site.id);
-        self.has_inherited =
-            status.health == Health::Ok && me.is_some_and(|me| me.role == MemberRole::Voter);
+        self.has_inherited = status.health == Health::Ok && is_voter(&status, ctx.site.id);
         self.has_inherited.then(|| ctx.state.routes().fib)
     }
 
@@ -45,15 +44,8 @@ impl Replica {
             .retain(|(version, at)| *version != ours && now - *at < MAX_REPLICA_LAG);
         self.versions.push_back((ours, now));
         let committed = ctx.state.routes().fib.checksum();
-        if self
-            .versions
-            .iter()
-            .any(|(version, _)| *version == committed)
-        {
-            self.differs_since = None;
-        } else {
-            self.differs_since.get_or_insert(now);
-        }
+        let differs = self.versions.iter().all(|it| it.0 != committed);
+        self.differs_since = differs.then(|| self.differs_since.unwrap_or(now));
         self.has_inherited.then(|| learnt.clone())
     }
 

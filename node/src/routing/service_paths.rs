@@ -11,6 +11,7 @@ use types::{Giid, Hop, Instant, Name};
 
 use super::reachability::{Verdict, targets};
 use crate::plan::service_routes::Resolver;
+use crate::process::site::network_interfaces;
 
 /// Why a path is not used.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,7 +49,6 @@ pub(crate) struct Path {
     reachability: Option<Reachability>,
 }
 
-/// A path and its current state.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PathStatus {
     pub(crate) path: Arc<Path>,
@@ -90,17 +90,11 @@ pub(super) struct ServicePaths {
 impl ServicePaths {
     pub(super) fn configure(&mut self, authority: &Authority, router: &Router, node: &Node) {
         let resolver = Resolver::new(authority, router, node);
-        let interfaces = node
-            .device_interfaces
-            .iter()
-            .flat_map(|it| &it.network_interfaces);
-        self.addressed = interfaces
-            .flat_map(|it| {
-                it.addresses
-                    .iter()
-                    .map(|address| (it.giid, address.interface.ip.is_ipv4()))
-            })
-            .collect();
+        let families = network_interfaces(node).flat_map(|it| {
+            let addresses = it.addresses.iter();
+            addresses.map(|address| (it.giid, address.interface.ip.is_ipv4()))
+        });
+        self.addressed = families.collect();
         self.paths.clear();
         for service in &authority.services {
             let Route::Hops(set) = resolver.route(service) else {
@@ -113,15 +107,10 @@ impl ServicePaths {
             ] {
                 let is_of_family = |ip: IpAddr| ip.is_ipv4() == family.is_ipv4();
                 let is_offered = prefixes.iter().any(|it| is_of_family(it.addr()));
-                for route in set
-                    .routes
-                    .iter()
-                    .filter(|it| it.target.map_or(is_offered, is_of_family))
-                {
-                    let configured = resolver
-                        .routes_of(service)
-                        .iter()
-                        .find(|it| it.name == route.name);
+                let is_usable = |it: &&ServiceRoute| it.target.map_or(is_offered, is_of_family);
+                for route in set.routes.iter().filter(is_usable) {
+                    let mut candidates = resolver.routes_of(service).iter();
+                    let configured = candidates.find(|it| it.name == route.name);
                     for hop in hops(route, family, node) {
                         self.paths.push(Arc::new(Path {
                             service: service.name.clone(),
@@ -140,7 +129,6 @@ impl ServicePaths {
         self.paths.is_empty()
     }
 
-    /// The configured next hops.
     pub(super) fn hops(&self) -> impl Iterator<Item = &Hop> {
         self.paths.iter().filter_map(|it| it.hop.as_ref())
     }
@@ -165,11 +153,8 @@ impl ServicePaths {
     /// Evaluates all paths, and adds their probe targets and failures to `state`.
     pub(super) fn update(&mut self, state: &mut NextHops, seen: &Observations<'_>) {
         let before = std::mem::take(&mut self.failed);
-        let mut statuses: Vec<_> = self
-            .paths
-            .iter()
-            .map(|it| self.unprobed_status(it, state, seen))
-            .collect();
+        let unprobed = |it| self.unprobed_status(it, state, seen);
+        let mut statuses: Vec<_> = self.paths.iter().map(unprobed).collect();
         for status in &mut statuses {
             self.failed
                 .extend(apply_probes(status, &before, state, seen));
@@ -193,26 +178,17 @@ impl ServicePaths {
         seen: &Observations<'_>,
     ) -> PathStatus {
         let hop = path.hop.or_else(|| {
-            let target = path
-                .route
-                .target
-                .filter(|_| path.route.next_hops.is_none())?;
-            (seen.route)(target).map(|hop| {
-                if hop.neighbor == target {
-                    hop.closed()
-                } else {
-                    hop
-                }
-            })
+            let route = &path.route;
+            let target = route.target.filter(|_| route.next_hops.is_none())?;
+            let hop = (seen.route)(target)?;
+            let is_on_link = hop.neighbor == target;
+            Some(if is_on_link { hop.closed() } else { hop })
         });
+        let is_ipv4 = path.family.is_ipv4();
         let fault = match hop {
             None => Some(Fault::NoRoute),
             Some(hop) if state.links_down.contains(&hop.interface) => Some(Fault::LinkDown),
-            Some(hop)
-                if !self
-                    .addressed
-                    .contains(&(hop.interface, path.family.is_ipv4())) =>
-            {
+            Some(hop) if !self.addressed.contains(&(hop.interface, is_ipv4)) => {
                 Some(Fault::NoAddress)
             }
             Some(hop) => (!state.is_live(hop)).then_some(Fault::GatewayDown),
@@ -234,30 +210,18 @@ fn hops(route: &ServiceRoute, family: IpAddr, node: &Node) -> Vec<Option<Hop>> {
         return vec![None];
     };
     let has_family = |hop: &&NextHop| {
-        let mut interfaces = node
-            .device_interfaces
-            .iter()
-            .flat_map(|it| &it.network_interfaces);
-        interfaces
-            .find(|it| it.giid == hop.interface)
-            .is_some_and(|it| {
-                family.is_ipv4() && it.addresses.is_empty()
-                    || it
-                        .addresses
-                        .iter()
-                        .any(|address| address.interface.ip.is_ipv4() == family.is_ipv4())
-            })
-    };
-    next_hops
-        .iter()
-        .filter(has_family)
-        .map(|it| {
-            Some(Hop {
-                interface: it.interface,
-                neighbor: it.neighbor(family),
-            })
+        let interface = network_interfaces(node).find(|it| it.giid == hop.interface);
+        interface.is_some_and(|it| {
+            let mut addresses = it.addresses.iter();
+            family.is_ipv4() && it.addresses.is_empty()
+                || addresses.any(|address| address.interface.ip.is_ipv4() == family.is_ipv4())
         })
-        .collect()
+    };
+    let hops = next_hops.iter().filter(has_family).map(|it| Hop {
+        interface: it.interface,
+        neighbor: it.neighbor(family),
+    });
+    hops.map(Some).collect()
 }
 
 /// Requests the probes of one path and applies their results. Returns the verdict unless the path passes.
@@ -273,14 +237,11 @@ fn apply_probes(
         .filter(|_| status.fault != Some(Fault::NoAddress))?;
     for probe in &settings.probes {
         for target in targets(probe, hop) {
-            let interval = state
-                .probe_targets
-                .entry(target)
-                .or_insert(probe.interval_s);
+            let entry = state.probe_targets.entry(target);
+            let interval = entry.or_insert(probe.interval_s);
             *interval = probe.interval_s.min(*interval);
-            status
-                .probes
-                .push((target.address, seen.results.get(&target).copied()));
+            let result = seen.results.get(&target).copied();
+            status.probes.push((target.address, result));
         }
     }
     let id = status.path.route.path_id(hop);
@@ -289,11 +250,8 @@ fn apply_probes(
             .contains(&id.0)
             .then_some(Verdict::Failed)?
     } else {
-        before
-            .get(&id)
-            .copied()
-            .unwrap_or_default()
-            .next(settings, hop, &seen.results, seen.now)
+        let last = before.get(&id).copied().unwrap_or_default();
+        last.next(settings, hop, &seen.results, seen.now)
     };
     status.fault.get_or_insert(match verdict {
         Verdict::Passing => return None,

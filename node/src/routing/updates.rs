@@ -60,10 +60,8 @@ impl RouteUpdateStats {
     }
 
     pub(super) fn swept(&mut self, sweep: &Sweep) {
-        let was_restarting = self
-            .restarting
-            .get_mut(sweep.origin as usize)
-            .is_some_and(std::mem::take);
+        let restarting = self.restarting.get_mut(sweep.origin as usize);
+        let was_restarting = restarting.is_some_and(std::mem::take);
         if sweep.cause != SweepCause::NotConfigured {
             self.holds.add(sweep.held_for);
             if was_restarting {

@@ -63,7 +63,6 @@ pub(crate) struct StackView {
     pub(crate) status: frr::Status,
 }
 
-/// The record of one sweep of stale routes.
 #[derive(Clone, Debug)]
 pub(crate) struct SweepRecord {
     pub(crate) unix_ms: u64,
@@ -80,7 +79,7 @@ impl RoutingSnapshot {
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
             && before.learnt.checksum() == learnt.checksum()
             && before.dependent == router.dependent;
-        let moment = if is_as_before {
+        let computed = if is_as_before {
             ComputedRoutes {
                 fib: before.routing.fib.clone(),
                 unresolved: before.unresolved.clone(),
@@ -113,10 +112,10 @@ impl RoutingSnapshot {
         Self {
             intent: Arc::clone(intent),
             dependent: router.dependent.clone(),
-            unresolved: moment.unresolved,
+            unresolved: computed.unresolved,
             learnt,
             routing: Routing {
-                fib: moment.fib,
+                fib: computed.fib,
                 speaker: here.and_then(LocalStack::speaker),
                 next_hops: Arc::clone(&router.next_hops.state),
             },
@@ -175,31 +174,22 @@ impl StackView {
                 "a routing daemon has not answered for {DAEMON_UNRESPONSIVE_AFTER:?}"
             ))
         });
-        let holding = self
-            .protocols
-            .iter()
-            .filter(|(_, it)| it.holds_since().is_some());
+        let protocols = self.protocols.iter();
+        let holding = protocols.filter(|(_, it)| it.holds_since().is_some());
         let protocols = holding.map(|(origin, protocol)| RoutingFault::Convergence {
             protocol: origin.as_str().to_owned(),
             awaited: protocol.awaited().join(" and "),
         });
         let absent = self.status.observation.absent.iter();
         let is_converged = |origin| {
-            self.protocols
-                .get(origin)
-                .is_some_and(|it| it.holds_since().is_none())
+            let protocol = self.protocols.get(origin);
+            protocol.is_some_and(|it| it.holds_since().is_none())
         };
         let absent = absent.filter(|(origin, _)| is_converged(origin));
-        let neighbors = absent.map(|(_, words)| RoutingFault::Neighbor(words.clone()));
-        let copy = here
-            .replica
-            .is_behind(now)
-            .then_some(RoutingFault::ReplicaLag);
-        daemons
-            .chain(hung)
-            .chain(protocols)
-            .chain(neighbors)
-            .chain(copy)
-            .collect()
+        let neighbors = absent.map(|(_, text)| RoutingFault::Neighbor(text.clone()));
+        let is_behind = here.replica.is_behind(now);
+        let lag = is_behind.then_some(RoutingFault::ReplicaLag);
+        let faults = daemons.chain(hung).chain(protocols).chain(neighbors);
+        faults.chain(lag).collect()
     }
 }

@@ -29,6 +29,14 @@ struct Message {
     sequence: u64,
 }
 
+fn header(origin: &Origin, sequence: u64, clock: Clock) -> Header {
+    Header {
+        unix_ms: clock.unix_millis(),
+        sequence,
+        domain: origin.domain,
+    }
+}
+
 pub(super) struct Collector {
     pub(super) settings: RecordCollector,
     connection: Option<Connection>,
@@ -68,15 +76,7 @@ impl Collector {
                     } else {
                         DATAGRAM_BYTES
                     };
-                    ipfix::data(
-                        Header {
-                            unix_ms: clock.unix_millis(),
-                            sequence,
-                            domain: origin.domain,
-                        },
-                        records,
-                        limit,
-                    )
+                    ipfix::data(header(origin, sequence, clock), records, limit)
                 }
                 RecordFormat::Syslog(facility) => {
                     let mut line = text::syslog(first, origin, facility);
@@ -134,11 +134,7 @@ impl Collector {
         if let RecordFormat::Ipfix(refresh) = self.settings.format
             && now >= self.templates_at
         {
-            let templates = ipfix::templates(Header {
-                unix_ms: clock.unix_millis(),
-                sequence,
-                domain: origin.domain,
-            });
+            let templates = ipfix::templates(header(origin, sequence, clock));
             if !connection.send(&templates, 0, now)? {
                 return Ok(());
             }
@@ -168,14 +164,11 @@ impl Collector {
             RecordFormat::Ipfix(_) => "ipfix",
             RecordFormat::Syslog(_) => "syslog",
         };
+        let transport = if self.is_stream() { "tcp" } else { "udp" };
         proto::ops::RecordCollector {
             name: self.settings.name.to_string(),
             format: format.to_owned(),
-            target: format!(
-                "{} {}",
-                if self.is_stream() { "tcp" } else { "udp" },
-                self.settings.address
-            ),
+            target: format!("{transport} {}", self.settings.address),
             sent: self.sent,
             queued: self.queued,
             lost: self.lost,

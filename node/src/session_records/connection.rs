@@ -29,11 +29,8 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn open(address: SocketAddr, transport: RecordTransport) -> io::Result<Self> {
         let is_stream = transport == RecordTransport::Tcp;
-        let socket = Socket::new(
-            Domain::for_address(address),
-            if is_stream { Type::STREAM } else { Type::DGRAM },
-            None,
-        )?;
+        let kind = if is_stream { Type::STREAM } else { Type::DGRAM };
+        let socket = Socket::new(Domain::for_address(address), kind, None)?;
         socket.set_nonblocking(true)?;
         match address {
             _ if is_stream => socket.set_tcp_user_timeout(Some(TCP_TIMEOUT))?,
@@ -65,11 +62,7 @@ impl Connection {
             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
             Ok(_) | Err(_) => {}
         }
-        while self
-            .unconfirmed
-            .front()
-            .is_some_and(|(until, _)| *until <= now)
-        {
+        while self.unconfirmed.front().is_some_and(|it| it.0 <= now) {
             self.unconfirmed.pop_front();
             self.is_working = true;
         }
@@ -78,10 +71,8 @@ impl Connection {
 
     /// Sends a message of so many `records`. After `false`, the next call must pass a message of the same length.
     pub(super) fn send(&mut self, message: &[u8], records: u64, now: Instant) -> io::Result<bool> {
-        match self
-            .socket
-            .write(message.get(self.written..).unwrap_or_default())
-        {
+        let rest = message.get(self.written..).unwrap_or_default();
+        match self.socket.write(rest) {
             Ok(length) => self.written += length,
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),

@@ -28,11 +28,8 @@ enum Value<'a> {
 }
 
 pub(super) fn syslog(record: &FlowRecord, origin: &Origin, facility: u8) -> String {
-    let severity = if matches!(record.event, FlowEvent::Denial(..)) {
-        5
-    } else {
-        6
-    };
+    let is_denial = matches!(record.event, FlowEvent::Denial(..));
+    let severity = if is_denial { 5 } else { 6 };
     let (event, _) = event_names(&record.event);
     let mut line = format!(
         "<{}>1 {} {} tandem - session - event={event}",
@@ -93,21 +90,15 @@ fn each_field(
     const REASON: [&str; 2] = ["reason", "tandem.session.reason"];
     if let Some(id) = &record.session {
         field(["id", "tandem.session.id"], Value::Text(id));
-        field(
-            ["start", "tandem.session.start_time"],
-            Value::Text(&timestamp(record.opened_unix_ms)),
-        );
+        let start = timestamp(record.opened_unix_ms);
+        field(["start", "tandem.session.start_time"], Value::Text(&start));
     }
     flow_fields(record, &mut field);
+    let ingress = origin.interfaces.get(&record.ingress);
+    let egress = record.egress.and_then(|it| origin.interfaces.get(&it));
     for (keys, name) in [
-        (
-            ["in", "tandem.session.ingress"],
-            origin.interfaces.get(&record.ingress),
-        ),
-        (
-            ["out", "tandem.session.egress"],
-            record.egress.and_then(|it| origin.interfaces.get(&it)),
-        ),
+        (["in", "tandem.session.ingress"], ingress),
+        (["out", "tandem.session.egress"], egress),
         (["tenant", "tandem.tenant.name"], record.tenant.as_ref()),
         (["service", "tandem.service.name"], record.service.as_ref()),
     ] {
@@ -142,10 +133,8 @@ fn each_field(
 
 fn flow_fields(record: &FlowRecord, field: &mut impl FnMut([&'static str; 2], Value<'_>)) {
     let (key, nat) = (record.key, record.translated);
-    field(
-        ["protocol", "network.transport"],
-        Value::Text(&key.protocol.to_string().to_ascii_lowercase()),
-    );
+    let protocol = key.protocol.to_string().to_ascii_lowercase();
+    field(["protocol", "network.transport"], Value::Text(&protocol));
     let mut endpoint = |address, port, it: types::Endpoint| {
         field(address, Value::Text(&it.ip));
         field(port, Value::Number(it.port.into()));

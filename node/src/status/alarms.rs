@@ -1,5 +1,6 @@
 //! `show alarms` and `show events`.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use alarms::{AlarmDefinition, AlarmKey, Shelves, Topic};
@@ -57,7 +58,7 @@ pub(crate) fn answer_events(
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
-    let (picture, valid) = (Arc::clone(&ctx.records.snapshot.get().view), ctx.valid());
+    let (journal, valid) = (Arc::clone(&ctx.records.snapshot.get().view), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
     let from = filter
         .since_ms
@@ -66,7 +67,7 @@ pub(crate) fn answer_events(
         let may_read = with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
         may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
     };
-    let wanted: Vec<_> = picture.events.iter().filter(is_wanted).collect();
+    let wanted: Vec<_> = journal.events.iter().filter(is_wanted).collect();
     let row = |it: &&alarms::Event| event_row(ctx, it, shelves.as_ref());
     let older = match filter.limit {
         0 => 0,
@@ -107,19 +108,14 @@ pub(crate) fn alarm_id(ctx: &NodeView, raised_by: &str, number: u64) -> String {
 
 /// All active alarms, sorted by descending severity and then oldest first.
 pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
-    let (board, valid) = (ctx.records.snapshot.cloned(), ctx.valid());
+    let (snapshot, valid) = (ctx.records.snapshot.cloned(), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
-    let mut all: Vec<_> = board.view.alarms.iter().collect();
-    all.sort_by_key(|(key, it)| {
-        (
-            core::cmp::Reverse(AlarmDefinition::of(&key.kind).severity),
-            it.number,
-        )
-    });
+    let mut all: Vec<_> = snapshot.view.alarms.iter().collect();
+    all.sort_by_key(|(key, it)| (Reverse(AlarmDefinition::of(&key.kind).severity), it.number));
     let row = |(key, alarm): (&AlarmKey, &alarms::Alarm)| {
         let definition = AlarmDefinition::of(&key.kind);
         // Prefer the condition's current message to the one that raised the alarm.
-        let found = board.conditions.iter().find(|it| it.key == *key);
+        let found = snapshot.conditions.iter().find(|it| it.key == *key);
         let message = found.map_or(&alarm.message, |it| &it.message);
         let (acknowledged_by, comment) = alarm.acknowledged.clone().unzip();
         let row = Alarm {
@@ -147,12 +143,8 @@ pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
         (key.clone(), row)
     };
     let mut all: Vec<_> = all.into_iter().map(row).collect();
-    link_causes(
-        all.iter_mut()
-            .map(|(_, it)| it)
-            .filter(|it| it.shelved.is_none())
-            .collect(),
-    );
+    let rows = all.iter_mut().map(|(_, it)| it);
+    link_causes(rows.filter(|it| it.shelved.is_none()).collect());
     all
 }
 
@@ -166,10 +158,8 @@ fn link_causes(shown: Vec<&mut Alarm>) {
 }
 
 pub(crate) fn alarm_shelves<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<Shelves<'a>> {
-    Some(Shelves::new(
-        &valid.authority().shelves,
-        valid.router(&ctx.site.router)?,
-    ))
+    let router = valid.router(&ctx.site.router)?;
+    Some(Shelves::new(&valid.authority().shelves, router))
 }
 
 fn alarm_source(ctx: &NodeView, key: &AlarmKey) -> String {

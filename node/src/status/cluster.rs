@@ -2,7 +2,7 @@
 
 use ops::ApiError;
 use proto::ops::{Candidate, ClusterReply, RaftGroup, RaftMember, ShowClusterRequest, Survival};
-use raft::{GroupStatus, MemberKind, MemberStatus};
+use raft::{GroupStatus, MemberStatus};
 use raft_state::ControlState;
 use types::NodeId;
 
@@ -14,9 +14,7 @@ impl Query for ShowClusterRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ClusterReply, ApiError> {
         let committed = ctx.cluster.control.state();
         let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
-        let state_founder = committed
-            .state_generation()
-            .map(|cluster_generation| cluster_generation.bootstrap_node);
+        let state_founder = committed.state_generation().map(|it| it.bootstrap_node);
         Ok(ClusterReply {
             groups: vec![
                 raft_group(ctx, &control, control.founder),
@@ -39,28 +37,23 @@ fn raft_group(ctx: &NodeView, status: &GroupStatus, bootstrap_node: Option<NodeI
         applied_index: Some(status.applied),
         members: status.members.iter().map(member).collect(),
         generation: (status.generation != 0).then_some(status.generation),
-        founder: bootstrap_node.map(|bootstrap_node| ctx.site.name(bootstrap_node)),
+        founder: bootstrap_node.map(|id| ctx.site.name(id)),
     }
 }
 
 fn forced_quorums(ctx: &NodeView, committed: &ControlState) -> Vec<Survival> {
-    let mark = |gave_way| move |forced_quorum| (forced_quorum, gave_way);
-    let won = committed.forced_quorums().iter().map(mark(false));
-    let mut forced_quorums: Vec<_> = won
-        .chain(committed.superseded_forced_quorums().iter().map(mark(true)))
-        .collect();
-    forced_quorums.sort_by_key(|(forced_quorum, _)| forced_quorum.at_unix_ms);
-    forced_quorums
-        .into_iter()
-        .map(|(forced_quorum, gave_way)| Survival {
-            generation: forced_quorum.cluster_generation.generation,
-            founder: ctx
-                .site
-                .name(forced_quorum.cluster_generation.bootstrap_node),
-            reason: forced_quorum.reason.to_string(),
-            by: forced_quorum.by.clone(),
-            at_unix_ms: forced_quorum.at_unix_ms,
-            revision: forced_quorum.revision.0,
+    let won = committed.forced_quorums().iter().map(|it| (it, false));
+    let superseded = committed.superseded_forced_quorums().iter();
+    let mut all: Vec<_> = won.chain(superseded.map(|it| (it, true))).collect();
+    all.sort_by_key(|(it, _)| it.at_unix_ms);
+    all.into_iter()
+        .map(|(it, gave_way)| Survival {
+            generation: it.cluster_generation.generation,
+            founder: ctx.site.name(it.cluster_generation.bootstrap_node),
+            reason: it.reason.to_string(),
+            by: it.by.clone(),
+            at_unix_ms: it.at_unix_ms,
+            revision: it.revision.0,
             gave_way,
         })
         .collect()
@@ -88,11 +81,7 @@ fn member(member: &MemberStatus) -> RaftMember {
     RaftMember {
         id: u32::from(member.id.0),
         name: member.name.to_string(),
-        kind: match member.kind {
-            MemberKind::Node => "node",
-            MemberKind::Witness => "witness",
-        }
-        .to_owned(),
+        kind: member.kind.as_str().to_owned(),
         vote: member.role.as_str().to_owned(),
         last_heard_ms: member.last_seen_ago.map(millis),
         matched_index: member.matched,

@@ -14,27 +14,21 @@ impl Query for ShowDhcpRequest {
         let (plan, status) = (ctx.dhcp.plan(), ctx.dhcp.status());
         let granted = ctx.dhcp.granted().await;
         let mut used = BTreeMap::<Giid, u64>::new();
-        for lease in granted.iter().filter(|lease| {
-            plan.servers
-                .get(&lease.interface)
-                .is_some_and(|it| it.is_dynamic(lease.address))
-        }) {
-            *used.entry(lease.interface).or_default() += 1;
+        for lease in &granted {
+            let server = plan.servers.get(&lease.interface);
+            if server.is_some_and(|it| it.is_dynamic(lease.address)) {
+                *used.entry(lease.interface).or_default() += 1;
+            }
         }
         let interface = |giid: &Giid, mode: &str| {
-            let (counters, server) = (
-                status.counters.get(giid).copied().unwrap_or_default(),
-                plan.servers.get(giid),
-            );
+            let counters = status.counters.get(giid).copied().unwrap_or_default();
+            let server = plan.servers.get(giid);
             DhcpInterface {
                 interface: plan.name(*giid),
                 mode: mode.to_owned(),
                 pool_size: server.map(|it| {
-                    it.pools
-                        .iter()
-                        .flat_map(|pool| pool.range.clone())
-                        .filter(|ip| !it.assignments.contains_key(ip))
-                        .count() as u64
+                    let all = it.pools.iter().flat_map(|pool| pool.range.clone());
+                    all.filter(|ip| !it.assignments.contains_key(ip)).count() as u64
                 }),
                 pool_used: server.map(|_| used.get(giid).copied().unwrap_or(0)),
                 received: counters.received,
@@ -74,10 +68,9 @@ fn client(interface: String, status: &ClientStatus) -> DhcpClient {
 }
 
 fn lease(plan: &Plan, lease: Granted) -> DhcpLease {
-    let is_static = plan
-        .servers
-        .get(&lease.interface)
-        .is_some_and(|it| it.assignments.contains_key(&lease.address));
+    let octets: Vec<_> = lease.id.iter().map(|it| format!("{it:02x}")).collect();
+    let server = plan.servers.get(&lease.interface);
+    let is_static = server.is_some_and(|it| it.assignments.contains_key(&lease.address));
     let kind = match (lease.is_declined, is_static) {
         (true, _) => "declined",
         (false, true) => "static",
@@ -87,12 +80,7 @@ fn lease(plan: &Plan, lease: Granted) -> DhcpLease {
         interface: plan.name(lease.interface),
         address: lease.address.to_string(),
         mac: lease.mac.to_string(),
-        client_id: lease
-            .id
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<Vec<_>>()
-            .join(":"),
+        client_id: octets.join(":"),
         host_name: lease.name,
         kind: kind.to_owned(),
         expires_unix_ms: lease.expires_ms,

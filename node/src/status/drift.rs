@@ -22,49 +22,39 @@ impl Query for ShowHaDriftRequest {
             ..HaDriftReply::default()
         };
         if let Some(at) = status.at {
-            let tables = "programmed with agreed".to_owned();
-            let differing = Some(status.stats.sessions_differing);
-            let equality = status.stats.comparison;
-            reply
-                .comparisons
-                .push(comparison(ctx, (here, tables), &equality, differing, at));
-            let ways = [
-                ("to-cluster", &status.outbound),
-                ("from-cluster", &status.inbound),
-            ];
-            reply.directions.extend(directions(here, ways));
-            reply.repairs.push(repairs(here, &status.stats));
+            let flows = [&status.outbound, &status.inbound];
+            add_audit(ctx, &mut reply, here, &status.stats, flows, at);
         }
         if let Some(peer) = status.status_of(ctx.site.peer().as_ref()) {
             let name = peer.peer.name.as_str();
             let tables = format!("programmed on {name} with agreed here");
-            reply.comparisons.push(comparison(
-                ctx,
-                (here, tables),
-                &peer.equality,
-                None,
-                peer.at,
-            ));
-            let report = &peer.report;
-            let tables = "programmed with agreed".to_owned();
-            let differing = Some(report.drift.sessions_differing);
-            let equality = report.drift.comparison;
-            reply.comparisons.push(comparison(
-                ctx,
-                (name, tables),
-                &equality,
-                differing,
-                peer.at,
-            ));
-            let ways = [
-                ("to-cluster", &report.outbound),
-                ("from-cluster", &report.inbound),
-            ];
-            reply.directions.extend(directions(name, ways));
-            reply.repairs.push(repairs(name, &report.drift));
+            let row = comparison(ctx, (here, tables), &peer.equality, None, peer.at);
+            reply.comparisons.push(row);
+            let flows = [&peer.report.outbound, &peer.report.inbound];
+            add_audit(ctx, &mut reply, name, &peer.report.drift, flows, peer.at);
         }
         Ok(reply)
     }
+}
+
+/// Adds the rows of the audit that `node` made of its own table.
+fn add_audit(
+    ctx: &NodeView,
+    reply: &mut HaDriftReply,
+    node: &str,
+    drift: &DriftStats,
+    [outbound, inbound]: [&DirectionStats; 2],
+    at: Instant,
+) {
+    let tables = "programmed with agreed".to_owned();
+    let differing = Some(drift.sessions_differing);
+    let row = comparison(ctx, (node, tables), &drift.comparison, differing, at);
+    reply.comparisons.push(row);
+    reply.directions.extend([
+        direction(node, "to-cluster", outbound),
+        direction(node, "from-cluster", inbound),
+    ]);
+    reply.repairs.push(repairs(node, drift));
 }
 
 fn comparison(
@@ -72,12 +62,9 @@ fn comparison(
     (by, tables): (&str, String),
     equality: &TableEquality,
     sessions_differing: Option<u64>,
-    looked_at: Instant,
+    audited_at: Instant,
 ) -> TableComparison {
-    let verified = |ago: Duration| {
-        let looked = ctx.clock.unix_nanos(looked_at) / 1_000_000;
-        looked.saturating_sub(millis(ago))
-    };
+    let verified = |ago: Duration| ctx.unix_ms(audited_at).saturating_sub(millis(ago));
     TableComparison {
         by: by.to_owned(),
         tables,
@@ -90,27 +77,21 @@ fn comparison(
     }
 }
 
-fn directions<'a>(
-    node: &'a str,
-    ways: [(&'a str, &'a DirectionStats); 2],
-) -> impl Iterator<Item = ReplicationDirection> + 'a {
-    ways.into_iter()
-        .map(move |(way, figures)| ReplicationDirection {
-            node: node.to_owned(),
-            way: way.to_owned(),
-            lag_ms: millis(figures.lag.now),
-            lag_p99_ms: millis(figures.lag.p99),
-            lag_worst_ms: millis(figures.lag.worst),
-            pending: figures.pending,
-            refused: figures.refused,
-            resyncs: figures.resyncs,
-        })
+fn direction(node: &str, name: &str, figures: &DirectionStats) -> ReplicationDirection {
+    ReplicationDirection {
+        node: node.to_owned(),
+        way: name.to_owned(),
+        lag_ms: millis(figures.lag.now),
+        lag_p99_ms: millis(figures.lag.p99),
+        lag_worst_ms: millis(figures.lag.worst),
+        pending: figures.pending,
+        refused: figures.refused,
+        resyncs: figures.resyncs,
+    }
 }
 
 fn repairs(node: &str, figures: &DriftStats) -> DriftRepairs {
-    let DriftStats {
-        found, repaired, ..
-    } = figures;
+    let (found, repaired) = (&figures.found, &figures.repaired);
     DriftRepairs {
         node: node.to_owned(),
         missing: found.missing,

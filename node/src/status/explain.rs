@@ -54,10 +54,8 @@ fn consequences(
     let verdict = ctx.verdict.cloned();
     let missing = "verdict";
     let pair = verdict.pair.ok_or(ApiError::NotYetAvailable { missing })?;
-    let is_unheard = verdict
-        .assessment
-        .reasons
-        .contains(&NotReadyReason::SessionsNotArriving);
+    let reasons = &verdict.assessment.reasons;
+    let is_isolated = reasons.contains(&NotReadyReason::SessionsNotArriving);
     let (mut all, mut between) = (Vec::new(), Vec::new());
     for role in ctx.roles.iter() {
         let status = role.redundancy.status();
@@ -68,7 +66,7 @@ fn consequences(
         let consequences = explain(&ExplainInputs {
             peer_replies_on,
             facts: of_group.as_ref().unwrap_or(&pair),
-            sessions: Some(verdict.installed_table.sessions).filter(|_| !is_unheard),
+            sessions: Some(verdict.installed_table.sessions).filter(|_| !is_isolated),
             interfaces: &interfaces,
             timers: timers(&status),
         });
@@ -76,20 +74,14 @@ fn consequences(
             matches!(outcome.part, Component::HaLink(_) | Component::Witness(_))
         };
         let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
-        all.extend(
-            own.into_iter()
-                .map(|outcome| consequence(outcome, ctx.roles.label(role))),
-        );
+        let row = |it| consequence(it, ctx.roles.label(role));
+        all.extend(own.into_iter().map(row));
         // The consequences of losing an HA link or the witness are the same for every group.
         if between.is_empty() {
             between = shared;
         }
     }
-    all.extend(
-        between
-            .into_iter()
-            .map(|outcome| consequence(outcome, None)),
-    );
+    all.extend(between.into_iter().map(|it| consequence(it, None)));
     Ok(all)
 }
 
@@ -102,10 +94,8 @@ async fn peer_answers_on(ctx: &NodeView) -> Option<Name> {
     let ask = |(device, neighbour): (Name, ProbeDestination)| {
         tokio::task::spawn_blocking(move || neighbour.probe(clock).then_some(device))
     };
-    let asked: Vec<_> = ProbeDestination::of_peer(node, peer)
-        .into_iter()
-        .map(ask)
-        .collect();
+    let destinations = ProbeDestination::of_peer(node, peer);
+    let asked: Vec<_> = destinations.into_iter().map(ask).collect();
     for probe in asked {
         if let Ok(Some(device)) = probe.await {
             return Some(device);

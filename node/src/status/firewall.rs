@@ -13,7 +13,6 @@ use session::Policy;
 
 use super::NodeView;
 use crate::plan;
-use crate::process::format::refused;
 
 /// The most entries of each list.
 const MAX_ENTRIES: usize = 5_000;
@@ -24,7 +23,7 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
     let (valid, flows) = (ctx.valid(), ctx.data_plane.flows());
     let (policy, hits) = (flows.policy(), flows.hits());
     let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
-    let (router, node) = located.map_err(|error| refused(&error.to_string()))?;
+    let (router, node) = located.map_err(ApiError::refused)?;
     let firewall = &valid.authority().firewall;
     let mut bound = Bound {
         limit: limit.min(MAX_ENTRIES),
@@ -86,10 +85,7 @@ const fn permission(allows: bool) -> &'static str {
 fn rule(rule: &FirewallRule, policy: &Policy, hits: &Hits) -> FirewallEntry {
     let running = policy.firewall().rules();
     let position = running.binary_search_by_key(&rule.number, |it| it.number);
-    let label = position
-        .ok()
-        .and_then(|it| running.get(it))
-        .map(|it| &it.label);
+    let label = position.ok().and_then(|it| Some(&running.get(it)?.label));
     let action = match rule.action {
         RuleAction::Allow => "allow",
         RuleAction::Drop => "drop",
@@ -100,15 +96,13 @@ fn rule(rule: &FirewallRule, policy: &Policy, hits: &Hits) -> FirewallEntry {
         RateScope::Source => format!("rate-limit {rate}/s per source"),
     });
     let log = rule.log.then(|| "log".to_owned());
+    let base = entry("rule", &rule.number.to_string(), action);
     FirewallEntry {
         hits: label.map(|it| hits.of_rule(it)),
         rate_limited: rule.rate_limit.and(label).map(|it| hits.limited_by(it)),
         options: log.into_iter().chain(limit).collect(),
         description: rule.description.clone(),
-        ..with_conditions(
-            entry("rule", &rule.number.to_string(), action),
-            &rule.conditions,
-        )
+        ..with_conditions(base, &rule.conditions)
     }
 }
 
@@ -159,13 +153,14 @@ fn all_of<const N: usize>(conditions: [Option<String>; N]) -> String {
     }
 }
 
+fn first_values(values: &[impl ToString]) -> Vec<String> {
+    let first = values.iter().take(MAX_VALUES);
+    first.map(ToString::to_string).collect()
+}
+
 /// The first values, and the number of the others.
 fn listed(values: &[impl ToString]) -> String {
-    let first: Vec<_> = values
-        .iter()
-        .take(MAX_VALUES)
-        .map(ToString::to_string)
-        .collect();
+    let first = first_values(values);
     match values.len() - first.len() {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
@@ -174,10 +169,8 @@ fn listed(values: &[impl ToString]) -> String {
 
 fn address_set(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
     let sources = set.url.iter().chain(&set.host_names);
-    let values = sources
-        .clone()
-        .cloned()
-        .chain(set.addresses.iter().map(ToString::to_string));
+    let addresses = set.addresses.iter().map(ToString::to_string);
+    let values = sources.clone().cloned().chain(addresses);
     let mut row = FirewallSet {
         name: set.name.to_string(),
         kind: "address-set".to_owned(),
@@ -199,12 +192,7 @@ fn port_set(set: &PortSet) -> FirewallSet {
     FirewallSet {
         name: set.name.to_string(),
         kind: "port-set".to_owned(),
-        values: set
-            .ports
-            .iter()
-            .take(MAX_VALUES)
-            .map(ToString::to_string)
-            .collect(),
+        values: first_values(&set.ports),
         value_count: set.ports.len() as u64,
         ..FirewallSet::default()
     }

@@ -58,24 +58,15 @@ impl Query for ShowServicesRequest {
         let row = |(name, service): (&str, &Service)| {
             let rules = policy.rules(&service.name);
             let sum = |allows: bool| -> u64 {
-                rules
-                    .iter()
-                    .filter(|it| it.allows == allows)
-                    .map(|it| hits.of_rule(it))
-                    .sum()
+                let matching = rules.iter().filter(|it| it.allows == allows);
+                matching.map(|it| hits.of_rule(it)).sum()
             };
-            let interfaces = service
-                .interfaces
-                .iter()
-                .map(|it| format!("interface {it}"));
+            let names = service.interfaces.iter();
+            let interfaces = names.map(|it| format!("interface {it}"));
+            let addresses = service.addresses.iter().map(ToString::to_string);
             ServiceHits {
                 name: name.to_owned(),
-                addresses: service
-                    .addresses
-                    .iter()
-                    .map(ToString::to_string)
-                    .chain(interfaces)
-                    .collect(),
+                addresses: addresses.chain(interfaces).collect(),
                 transports: service.transports.iter().map(transport).collect(),
                 allowed: sum(true),
                 denied: sum(false),
@@ -89,15 +80,8 @@ impl Query for ShowServicesRequest {
                     .collect(),
             }
         };
-        let all = select(
-            "service",
-            valid
-                .authority()
-                .services
-                .iter()
-                .map(|it| (it.name.as_str(), it)),
-            filter,
-        )?;
+        let services = valid.authority().services.iter();
+        let all = select("service", services.map(|it| (it.name.as_str(), it)), filter)?;
         Ok(ServicesReply {
             total: all.len() as u64,
             services: all.into_iter().take(filter.limit).map(row).collect(),
@@ -123,31 +107,21 @@ impl Query for ShowTenantsRequest {
         let filter = &NameFilter::new(self.limit, self.name);
         let (valid, hits) = (ctx.valid(), ctx.data_plane.flows().hits());
         let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
-        let devices = located.iter().flat_map(|(_, node)| &node.device_interfaces);
-        let interfaces: Vec<_> = devices.flat_map(|it| &it.network_interfaces).collect();
-        let tenants = valid
-            .authority()
-            .tenants
-            .iter()
-            .map(|it| (it.name.as_str(), Some(it)));
+        let nodes = located.iter().map(|(_, node)| *node);
+        let interfaces: Vec<_> = nodes.flat_map(plan::networks).collect();
+        let tenants = valid.authority().tenants.iter();
+        let tenants = tenants.map(|it| (it.name.as_str(), Some(it)));
         let all = select("tenant", tenants.chain([("<global>", None)]), filter)?;
         let rows = all.iter().take(filter.limit).map(|&(name, tenant)| {
             let key = tenant.map(|it| &it.name);
-            let (counts, members) = (
-                hits.of_tenant(key),
-                tenant.into_iter().flat_map(|it| &it.members),
-            );
+            let counts = hits.of_tenant(key);
+            let members = tenant.into_iter().flat_map(|it| &it.members);
+            let prefixes = members.flat_map(|it| &it.prefixes);
+            let own = interfaces.iter().filter(|it| it.tenant.as_ref() == key);
             TenantHits {
                 name: name.to_owned(),
-                interfaces: interfaces
-                    .iter()
-                    .filter(|it| it.tenant.as_ref() == key)
-                    .map(|it| it.name.to_string())
-                    .collect(),
-                members: members
-                    .flat_map(|it| &it.prefixes)
-                    .map(ToString::to_string)
-                    .collect(),
+                interfaces: own.map(|it| it.name.to_string()).collect(),
+                members: prefixes.map(ToString::to_string).collect(),
                 allowed: counts.allowed,
                 denied: counts.denied,
             }

@@ -48,13 +48,13 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
     let redundancy = ctx.roles.first_status();
     let recorded = ctx.cluster.control.state().highest_epoch();
     let statuses = ctx.roles.statuses();
-    let epoch = statuses
-        .iter()
-        .map(|status| status.epoch)
-        .fold(recorded, Epoch::max);
+    let epochs = statuses.iter().map(|status| status.epoch);
+    let epoch = epochs.fold(recorded, Epoch::max);
     let reasons = verdict.assessment.reasons.iter();
     let config_revision = ctx.running.get().revision.0;
     let has_peer = ctx.site.peer().is_some();
+    let ha_links = redundancy.iter().flat_map(|status| &status.links);
+    let groups = ctx.roles.groups_if_several();
     HaReply {
         role: verdict.assessment.role.to_string(),
         epoch: epoch.to_string(),
@@ -71,18 +71,9 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
         sessions_agreed: Some(verdict.committed_table.sessions),
         sessions_agreed_checksum: Some(format!("{:016x}", verdict.committed_table.checksum)),
         session_lag_ms: millis(verdict.lag),
-        links: redundancy
-            .iter()
-            .flat_map(|status| &status.links)
-            .map(|of| link(of, has_peer))
-            .collect(),
+        links: ha_links.map(|it| link(it, has_peer)).collect(),
         failovers: failovers(ctx),
-        groups: ctx
-            .roles
-            .groups_if_several()
-            .iter()
-            .map(|role| group_owner(ctx, role))
-            .collect(),
+        groups: groups.iter().map(|role| group_owner(ctx, role)).collect(),
         verdict: verdict.judgement.verdict.to_string(),
         checks: failed_checks(ctx, verdict.judgement.failed),
         storage: storage_status(ctx),
@@ -151,10 +142,8 @@ fn peer_status(
     let report = facts.and_then(|peer| peer.report.as_ref());
     let report = report.filter(|it| received.is_some() && it.active.is_some() == active.is_some());
     let committed = ctx.cluster.control.state();
-    let takeovers = committed
-        .role_changes()
-        .iter()
-        .filter(|it| it.node == peer.id && it.takeover.is_some());
+    let changes = committed.role_changes().iter();
+    let takeovers = changes.filter(|it| it.node == peer.id && it.takeover.is_some());
     let last_takeover_unix_ms = takeovers.map(|it| it.at_unix_ms).max();
     Some(HaPeer {
         name: peer.name.to_string(),
@@ -177,12 +166,10 @@ fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
     let status = role.redundancy.status();
     let here = role.is_active().then(|| ctx.site.node.clone());
     let there = status.peer.filter(|peer| peer.state == PeerState::Active);
+    let there = there.map(|peer| ctx.site.name(peer.node));
     HaGroup {
         name: role.name.to_string(),
-        active_on: here
-            .into_iter()
-            .chain(there.map(|peer| ctx.site.name(peer.node)))
-            .collect(),
+        active_on: here.into_iter().chain(there).collect(),
         epoch: status.epoch.to_string(),
         interfaces: interfaces_of(ctx, &status),
     }
@@ -192,12 +179,7 @@ fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
 fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
     for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
-        let to_row = |takeover: &Failover| {
-            (
-                takeover.decided,
-                failover_row(ctx, takeover, ctx.roles.label(role)),
-            )
-        };
+        let to_row = |it: &Failover| (it.decided, failover_row(ctx, it, ctx.roles.label(role)));
         all.extend(timelines.get().failovers().map(to_row));
     }
     all.sort_by_key(|(decided, _)| *decided);
@@ -209,23 +191,13 @@ fn failover_row(
     takeover: &Failover,
     group: Option<String>,
 ) -> proto::ops::Failover {
-    let Failover {
-        epoch,
-        cause,
-        last_heard,
-        detected,
-        decided,
-        programmed,
-        ..
-    } = takeover;
-    let text = |epoch: &Epoch| epoch.to_string();
     proto::ops::Failover {
-        epoch: text(epoch),
-        cause: cause.clone(),
-        last_heard_unix_ns: last_heard.map(|at| ctx.unix_string(at)),
-        detected_unix_ns: ctx.unix_string(*detected),
-        decided_unix_ns: ctx.unix_string(*decided),
-        programmed_unix_ns: ctx.unix_string(*programmed),
+        epoch: takeover.epoch.to_string(),
+        cause: takeover.cause.clone(),
+        last_heard_unix_ns: takeover.last_heard.map(|at| ctx.unix_string(at)),
+        detected_unix_ns: ctx.unix_string(takeover.detected),
+        decided_unix_ns: ctx.unix_string(takeover.decided),
+        programmed_unix_ns: ctx.unix_string(takeover.programmed),
         announced_unix_ns: takeover.announced.map(|at| ctx.unix_string(at)),
         first_packet_unix_ns: takeover.first_packet.map(|at| ctx.unix_string(at)),
         sessions: takeover.sessions,

@@ -17,16 +17,10 @@ impl Query for ShowHaHistoryRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaHistoryReply, ApiError> {
         let state = ctx.cluster.control.state();
         let changes = sort_by_time(state.role_changes().iter()).into_iter().rev();
+        let drills = state.drills().iter().rev();
         Ok(HaHistoryReply {
-            changes: changes
-                .map(|change| role_change(ctx, change, &state))
-                .collect(),
-            drills: state
-                .drills()
-                .iter()
-                .rev()
-                .map(|report| drill_report(ctx, report))
-                .collect(),
+            changes: changes.map(|it| role_change(ctx, it, &state)).collect(),
+            drills: drills.map(|it| drill_report(ctx, it)).collect(),
             ..HaHistoryReply::default()
         })
     }
@@ -40,20 +34,16 @@ pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
         let mut ours = changes.filter(|it| it.node == ctx.site.id && it.group == role.name);
         let last = ours.find_map(|it| Some(takeover_report(it, it.takeover?, &state)));
         let missing = last.as_ref().and_then(|it| it.lost);
+        let missing = missing.map(|it| it.not_replicated + it.no_room + it.port_collision);
         let values = [
             ("count", Some(timelines.get().takeovers())),
             ("detect-time", last.as_ref().map(|it| it.detected_us)),
             ("duration", last.as_ref().map(|it| it.programmed_us)),
             ("sessions-adopted", last.map(|it| it.sessions)),
-            (
-                "sessions-lost",
-                missing.map(|it| it.not_replicated + it.no_room + it.port_collision),
-            ),
+            ("sessions-lost", missing),
         ];
-        stats(
-            &[role.name.as_str()],
-            values.map(|(name, value)| (name, value.map(count_to_f64))),
-        )
+        let values = values.map(|(name, value)| (name, value.map(count_to_f64)));
+        stats(&[role.name.as_str()], values)
     };
     ctx.roles.iter().zip(&ctx.timelines).flat_map(of).collect()
 }

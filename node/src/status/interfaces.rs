@@ -19,11 +19,9 @@ impl Query for ShowInterfacesRequest {
 
 pub(crate) fn answer_interfaces(ctx: &NodeView) -> InterfacesReply {
     let interfaces = ctx.data_plane.interfaces().list();
+    let rows = interfaces.iter().map(|it| interface_row(ctx, it));
     InterfacesReply {
-        interfaces: interfaces
-            .iter()
-            .map(|interface| interface_row(ctx, interface))
-            .collect(),
+        interfaces: rows.collect(),
         ..InterfacesReply::default()
     }
 }
@@ -36,16 +34,13 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         InterfaceRole::Standby => "vrrp-standby",
         InterfaceRole::ServingPeer => "vrrp-standby, lent",
     };
-    let is_isolated = ctx
-        .roles
-        .statuses()
+    let groups = ctx.roles.statuses();
+    let is_isolated = groups
         .iter()
         .any(|it| it.link_checks.is_isolated(status.giid));
     let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::ViaPeer);
-    let mac = status
-        .virtual_mac
-        .filter(|_| answers_virtually)
-        .unwrap_or(status.mac);
+    let virtual_mac = status.virtual_mac.filter(|_| answers_virtually);
+    let mac = virtual_mac.unwrap_or(status.mac);
     let (fast_path, fast_path_missing) = match &status.path {
         FastPathState::Fast(mode) => (mode.as_str(), String::new()),
         FastPathState::Slow(why) => ("no", why.clone()),
@@ -86,24 +81,18 @@ fn configured_addresses(
     let valid = ctx.valid();
     let (_, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
     node.device_interfaces.iter().find_map(|device| {
-        let interface = device
-            .network_interfaces
-            .iter()
-            .find(|it| it.giid == status.giid)?;
+        let mut networks = device.network_interfaces.iter();
+        let interface = networks.find(|it| it.giid == status.giid)?;
         Some((device.name.to_string(), interface.addresses.clone()))
     })
 }
 
 fn text(address: &InterfaceAddress) -> String {
-    let InterfaceAddress {
-        ip,
-        prefix_len,
-        utility,
-    } = address;
-    utility.map_or_else(
-        || format!("{ip}/{prefix_len}"),
-        |utility| format!("{ip}/{prefix_len} (here {utility})"),
-    )
+    let (ip, prefix_len) = (address.ip, address.prefix_len);
+    match address.utility {
+        Some(utility) => format!("{ip}/{prefix_len} (here {utility})"),
+        None => format!("{ip}/{prefix_len}"),
+    }
 }
 
 fn up_or_down(up: bool) -> String {

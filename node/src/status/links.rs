@@ -12,12 +12,9 @@ impl Query for ShowHaLinksRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaLinksReply, ApiError> {
         let redundancy = ctx.roles.first_status();
         let has_peer = ctx.site.peer().is_some();
+        let links = redundancy.iter().flat_map(|status| &status.links);
         Ok(HaLinksReply {
-            links: redundancy
-                .iter()
-                .flat_map(|status| &status.links)
-                .map(|of| link(of, has_peer))
-                .collect(),
+            links: links.map(|it| link(it, has_peer)).collect(),
             ..HaLinksReply::default()
         })
     }
@@ -27,12 +24,9 @@ pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
     let (redundancy, has_peer) = (ctx.roles.first_status(), ctx.site.peer().is_some());
     let of = |status: &LinkStatus| {
         let shown = link(status, has_peer);
+        let bytes = forwarding::byte_counts_by_address(status.local.ip());
         let figures = [
-            (
-                "bytes",
-                forwarding::byte_counts_by_address(status.local.ip())
-                    .map(|[came, went]| count_to_f64(came + went)),
-            ),
+            ("bytes", bytes.map(|[rx, tx]| count_to_f64(rx + tx))),
             ("heard", count(shown.heard)),
             ("loss", Some(shown.loss_percent)),
             ("lost", count(shown.lost)),
@@ -43,11 +37,8 @@ pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
         ];
         stats(&[&shown.name], figures)
     };
-    redundancy
-        .iter()
-        .flat_map(|status| &status.links)
-        .flat_map(of)
-        .collect()
+    let links = redundancy.iter().flat_map(|status| &status.links);
+    links.flat_map(of).collect()
 }
 
 /// The state of an HA link: `up`, `one-way`, `down` or `no-peer`.

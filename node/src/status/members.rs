@@ -53,17 +53,14 @@ pub(crate) fn member(
     let newest = record.and_then(|record| record.certificates.first());
     let known = record.map_or(0, |record| record.certificates.len());
     let reported = record.map(|record| record.software.clone());
+    let state_role = state.member(id).map_or(MemberRole::Absent, |it| it.role);
     Some(ClusterMember {
         id: u32::from(id.0),
         name: status.name.to_string(),
         kind: status.kind.as_str().to_owned(),
         standing: if stays { "member" } else { "leaving" }.to_owned(),
         control: status.role.as_str().to_owned(),
-        state: state
-            .member(id)
-            .map_or(MemberRole::Absent, |member| member.role)
-            .as_str()
-            .to_owned(),
+        state: state_role.as_str().to_owned(),
         leader: control.leader == Some(id),
         software: status.software.clone().or(reported),
         addresses: status.addresses.iter().map(ToString::to_string).collect(),

@@ -8,6 +8,7 @@ use proto::ops::{
     MulticastInterface, MulticastMembership, MulticastReply, MulticastRoute, PimNeighbor,
     RendezvousPoint, ShowMulticastRequest,
 };
+use types::Giid;
 
 use super::{NodeView, Query};
 
@@ -19,14 +20,12 @@ impl Query for ShowMulticastRequest {
             .and_then(crate::plan::multicast::pim);
         let router = ctx.multicast.router();
         let (fresh, stale) = router.pim_states();
-        let neighbors = fresh
-            .neighbors
-            .union(&stale.neighbors)
-            .map(|it| PimNeighbor {
-                interface: ctx.interface_name(it.0),
-                address: it.1.to_string(),
-                stale: stale.neighbors.contains(it),
-            });
+        let neighbors = fresh.neighbors.union(&stale.neighbors);
+        let neighbors = neighbors.map(|it| PimNeighbor {
+            interface: ctx.interface_name(it.0),
+            address: it.1.to_string(),
+            stale: stale.neighbors.contains(it),
+        });
         let points = pim.into_iter().flat_map(|it| &it.rendezvous_points);
         Ok(MulticastReply {
             interfaces: interfaces(ctx, &router),
@@ -75,24 +74,21 @@ fn interfaces(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
 fn memberships(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
     let (now, mut all) = (ctx.clock.now(), Vec::new());
     for (link, querier) in router.queriers() {
-        all.extend(
-            querier
-                .members
-                .iter()
-                .map(|(channel, member)| MulticastMembership {
-                    interface: ctx.interface_name(link.0),
-                    group: channel.group.to_string(),
-                    source: channel.source.map(|it| it.to_string()),
-                    reporter: member.reporter.to_string(),
-                    expires_in_s: member.expires.saturating_since(now).as_secs(),
-                }),
-        );
+        let members = querier.members.iter();
+        all.extend(members.map(|(channel, member)| MulticastMembership {
+            interface: ctx.interface_name(link.0),
+            group: channel.group.to_string(),
+            source: channel.source.map(|it| it.to_string()),
+            reporter: member.reporter.to_string(),
+            expires_in_s: member.expires.saturating_since(now).as_secs(),
+        }));
     }
     all
 }
 
 fn routes(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
     let (table, (_, stale)) = (router.table(), router.pim_states());
+    let name = |giid: &Giid| ctx.interface_name(*giid);
     table
         .routes
         .iter()
@@ -104,11 +100,7 @@ fn routes(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
                 .service(channel.group)
                 .map(|it| it.name.to_string()),
             incoming: route.ingress.map(|it| ctx.interface_name(it)),
-            outgoing: route
-                .egress
-                .iter()
-                .map(|it| ctx.interface_name(*it))
-                .collect(),
+            outgoing: route.egress.iter().map(name).collect(),
             packets: route.packets.load(Ordering::Relaxed),
             stale: stale.routes.contains_key(channel),
         })

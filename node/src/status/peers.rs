@@ -7,7 +7,7 @@ use ops::ApiError;
 use proto::ops::{PathQuality, PeerPath, PeersReply, ShowPeersRequest, Stat};
 
 use super::{NodeView, Query};
-use crate::process::format::micros;
+use crate::process::format::{count_to_f64, micros};
 
 const METADATA: [(&str, PathCounter); 9] = [
     ("added", PathCounter::MetadataAdded),
@@ -66,9 +66,7 @@ pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
     };
     PeersReply {
         paths: peers.paths.iter().map(path).collect(),
-        active_since_unix_ms: peers
-            .active_since
-            .map(|it| ctx.clock.unix_nanos(it) / 1_000_000),
+        active_since_unix_ms: peers.active_since.map(|it| ctx.unix_ms(it)),
         ..PeersReply::default()
     }
 }
@@ -88,21 +86,19 @@ pub(crate) fn recovery_stats(ctx: &NodeView) -> Vec<Stat> {
     })
 }
 
-/// The per-path counters that `figures` returns, summed for each peer router.
+/// The `counters` of each path, summed for each peer router.
 fn by_peer(ctx: &NodeView, counters: impl Fn(&PathSnapshot) -> Vec<(String, u64)>) -> Vec<Stat> {
     let mut sums = BTreeMap::<_, u64>::new();
     for path in &ctx.data_plane.status().peers().paths {
         for (metric, value) in counters(path) {
-            *sums
-                .entry((metric, path.plan.peer.to_string()))
-                .or_default() += value;
+            let peer = path.plan.peer.to_string();
+            *sums.entry((metric, peer)).or_default() += value;
         }
     }
-    #[expect(clippy::cast_precision_loss, reason = "no counter gets that far")]
     let stat = |((metric, peer), value)| Stat {
         metric,
         labels: vec![peer],
-        value: value as f64,
+        value: count_to_f64(value),
     };
     sums.into_iter().map(stat).collect()
 }

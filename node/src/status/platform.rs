@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
 
-use forwarding::{Driver, FastPathState};
+use forwarding::FastPathState;
 use ops::ApiError;
 use proto::ops::{
     PlatformDevice, PlatformReply, ShowPlatformRequest, ShowVersionRequest, VersionReply,
@@ -31,13 +31,9 @@ impl Query for ShowPlatformRequest {
         // Driver queries and `/proc` reads may block.
         let query = tokio::task::spawn_blocking(move || {
             for (name, device) in &mut devices {
-                let Driver {
-                    name: driver,
-                    bus,
-                    receive_queues,
-                } = forwarding::driver(name);
-                (device.driver, device.bus) = (driver, bus);
-                device.receive_queues = receive_queues;
+                let driver = forwarding::driver(name);
+                (device.driver, device.bus) = (driver.name, driver.bus);
+                device.receive_queues = driver.receive_queues;
             }
             host_platform(devices.into_values().collect())
         });
@@ -103,11 +99,9 @@ fn host_platform(devices: Vec<PlatformDevice>) -> PlatformReply {
     let release = read("/proc/sys/kernel/osrelease");
     let processor = read("/proc/cpuinfo");
     let system = read("/etc/os-release");
+    let system = field(&system, "PRETTY_NAME", '=').unwrap_or_default();
     PlatformReply {
-        system: field(&system, "PRETTY_NAME", '=')
-            .unwrap_or_default()
-            .trim_matches('"')
-            .to_owned(),
+        system: system.trim_matches('"').to_owned(),
         kernel: format!("{} {ARCH}", release.trim()),
         processor: processor_name(&processor).unwrap_or_default(),
         memory_bytes: bytes("MemTotal"),

@@ -27,15 +27,13 @@ pub(crate) fn unreachable_witness(ctx: &NodeView) -> Option<Name> {
     let status = ctx.cluster.control.status();
     let mut members = status.members.into_iter();
     let is_silent = |member: &MemberStatus| {
-        member.kind == MemberKind::Witness
-            && member
-                .last_seen_ago
-                .is_none_or(|ago| ago > WITNESS_UNREACHABLE_AFTER)
+        let ago = member.last_seen_ago;
+        member.kind == MemberKind::Witness && ago.is_none_or(|ago| ago > WITNESS_UNREACHABLE_AFTER)
     };
     members.find(is_silent).map(|witness| witness.name)
 }
 
-/// Explains that member `knowing` has a longer log and therefore refuses to vote for this node.
+/// Explains that `ahead_member` has a longer log and therefore refuses to vote for this node.
 pub(crate) fn describe_missing_entries(ctx: &NodeView, ahead_member: NodeId) -> String {
     format!(
         "this node lacks entries committed while it was down, so {} refuses to vote for it",
@@ -143,13 +141,8 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
     }
     let peer = ctx.site.peer();
     let peer = peer.map_or_else(|| Name::from("the other node"), |peer| peer.name);
-    if ctx
-        .cluster
-        .control
-        .cluster_generation()
-        .lost_voter
-        .is_some()
-    {
+    let control = &ctx.cluster.control;
+    if control.cluster_generation().lost_voter.is_some() {
         return format!(
             "node {peer} has returned with an empty store, and this node has restarted since their last common \
              commit: unless this node was restored from an older disk, run 'tandem request cluster force-quorum \
@@ -159,7 +152,7 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
     let received: Vec<_> = view.peer_seen_on.iter().map(Name::as_str).collect();
     if received.contains(&RAFT_CONNECTION) {
         // Raft messages arrive, so the links are not the cause.
-        return log_conflict_advice(&peer, ctx.cluster.control.status().has_log_conflict);
+        return log_conflict_advice(&peer, control.status().has_log_conflict);
     }
     if let Some(rejection) = peer_rejection(ctx).filter(|_| !received.is_empty()) {
         return format!(
@@ -173,7 +166,7 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
             received.join(", ")
         );
     }
-    if let Some(ahead_member) = ctx.cluster.control.member_with_newer_log() {
+    if let Some(ahead_member) = control.member_with_newer_log() {
         return format!(
             "start node {peer} or restore connectivity to it: {}. Otherwise run 'tandem request cluster \
              force-quorum --force'; the missing configuration becomes a candidate when node {peer} returns",
@@ -199,12 +192,12 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
 }
 
 /// Advice for a reachable `peer` with which nothing can be committed. Only the follower detects a log conflict
-/// (`contradicted`); the leader sees just rejected entries.
-fn log_conflict_advice(peer: &Name, contradicted: bool) -> String {
+/// (`has_log_conflict`); the leader sees just rejected entries.
+fn log_conflict_advice(peer: &Name, has_log_conflict: bool) -> String {
     let older = "run 'tandem request cluster force-quorum --force' on the node whose data you want to keep, with the \
      witness stopped if that node has a quorum with it; configurations that only the other node has \
      become candidates";
-    if contradicted {
+    if has_log_conflict {
         format!("node {peer} or this node runs on an older disk: {older}")
     } else {
         format!(

@@ -10,24 +10,19 @@ use super::stats::answer_stats;
 pub(crate) fn all_readings(ctx: &NodeView) -> Vec<(Metric, Reading)> {
     let mut readings = Vec::new();
     for family in Family::ALL {
-        let metrics: Vec<_> = family
-            .metrics()
-            .map(|metric| (metric.display_name(), metric))
-            .collect();
+        let metrics: Vec<_> = family.metrics().map(|it| (it.display_name(), it)).collect();
         for stat in answer_stats(ctx, family) {
-            if let Some((_, metric)) = metrics.iter().find(|(words, _)| *words == stat.metric) {
+            if let Some((_, metric)) = metrics.iter().find(|(name, _)| *name == stat.metric) {
                 let series = Series {
                     metric: metric.id(),
                     labels: stat.labels,
                 };
-                readings.push((
-                    *metric,
-                    Reading {
-                        series,
-                        kind: metric.row.kind,
-                        value: stat.value,
-                    },
-                ));
+                let reading = Reading {
+                    series,
+                    kind: metric.row.kind,
+                    value: stat.value,
+                };
+                readings.push((*metric, reading));
             }
         }
     }

@@ -10,7 +10,6 @@ use proto::ops::{
     BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, ShowRedundancyGroupsRequest,
     TrackedCondition, TrackedNeighbor,
 };
-use types::Instant;
 
 use super::{NodeView, Query};
 use crate::health::conditions::ConditionStatus;
@@ -34,13 +33,8 @@ impl Query for ShowRedundancyGroupsRequest {
 
 /// The interfaces of a group.
 pub(crate) fn interfaces_of(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
-    let names: BTreeMap<_, _> = ctx
-        .data_plane
-        .interfaces()
-        .list()
-        .into_iter()
-        .map(|it| (it.giid, it.name))
-        .collect();
+    let interfaces = ctx.data_plane.interfaces().list().into_iter();
+    let names: BTreeMap<_, _> = interfaces.map(|it| (it.giid, it.name)).collect();
     status
         .interfaces()
         .filter_map(|giid| Some(names.get(&giid)?.to_string()))
@@ -53,6 +47,7 @@ fn redundancy_group(
     placement: placement::PlacementStatus,
 ) -> RedundancyGroup {
     let peer = status.peer.map(|peer| peer_member(ctx, peer));
+    let neighbors = status.neighbors.iter();
     RedundancyGroup {
         name: status.group.to_string(),
         preempt: status.preempt,
@@ -62,11 +57,7 @@ fn redundancy_group(
             .collect(),
         revert_policy: placement.policy.to_string(),
         placement: placement.next_action.to_string(),
-        tracked: status
-            .neighbors
-            .iter()
-            .map(|neighbor| tracked(ctx, neighbor))
-            .collect(),
+        tracked: neighbors.map(|it| tracked(ctx, it)).collect(),
         conditions: ctx
             .conditions
             .get()
@@ -92,7 +83,7 @@ fn local_member(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
         priority_configured: u32::from(status.priority),
         priority_effective: effective_priority(status.priority, status.penalty),
         transitions: Some(status.transitions),
-        last_change_unix_ms: last.map(|last| unix_ms(ctx, last.decided_at)),
+        last_change_unix_ms: last.map(|last| ctx.unix_ms(last.decided_at)),
         last_cause: last
             .map(|last| format::cause(last.cause, &ctx.site, (status, &ctx.data_plane))),
     }
@@ -122,13 +113,9 @@ fn tracked(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNeighbor {
         state: neighbor.reachability.to_string(),
         asked: neighbor.probes_sent,
         answered: neighbor.replies_received,
-        last_answer_unix_ms: neighbor.last_reply_at.map(|at| unix_ms(ctx, at)),
+        last_answer_unix_ms: neighbor.last_reply_at.map(|at| ctx.unix_ms(at)),
         bfd: neighbor.bfd.map(bfd_session),
     }
-}
-
-fn unix_ms(ctx: &NodeView, at: Instant) -> u64 {
-    ctx.clock.unix_nanos(at) / 1_000_000
 }
 
 fn condition(found: &ConditionStatus) -> TrackedCondition {
@@ -144,9 +131,9 @@ fn condition(found: &ConditionStatus) -> TrackedCondition {
     }
 }
 
-/// The priority minus the tracking penalty `lost`, but at least 1, as in advertisements.
-fn effective_priority(priority: u8, lost: u16) -> u32 {
-    u32::from(priority).saturating_sub(lost.into()).max(1)
+/// The priority minus the tracking `penalty`, but at least 1, as in advertisements.
+fn effective_priority(priority: u8, penalty: u16) -> u32 {
+    u32::from(priority).saturating_sub(penalty.into()).max(1)
 }
 
 fn bfd_session(status: BfdStatus) -> BfdSession {

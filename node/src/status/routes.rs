@@ -56,13 +56,11 @@ pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
     let routes = route_tables(ctx);
     let of = |origin: Origin| {
         let source = routes.source(origin, &[]);
-        stats(
-            &[origin.as_str()],
-            [
-                ("entries", count(source.in_fib)),
-                ("stale-entries", count(source.stale)),
-            ],
-        )
+        let values = [
+            ("entries", count(source.in_fib)),
+            ("stale-entries", count(source.stale)),
+        ];
+        stats(&[origin.as_str()], values)
     };
     let latency = routes.view.updates.latency.map(|it| it.as_secs_f64() * 1e6);
     Origin::ALL
@@ -92,11 +90,8 @@ pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
         ];
         stats(&[origin.as_str()], figures)
     };
-    route_tables(ctx)
-        .rib_sizes()
-        .into_iter()
-        .flat_map(of)
-        .collect()
+    let sizes = route_tables(ctx).rib_sizes();
+    sizes.into_iter().flat_map(of).collect()
 }
 
 async fn read_routes<T: Send + 'static>(
@@ -121,14 +116,10 @@ impl RouteTables {
             self.rows(route.prefix, route.path, self.age(route))
         };
         let (routes, address) = match filter {
-            FibFilter::First(limit) => (
-                configured
-                    .iter_with(dynamic)
-                    .take(limit)
-                    .flat_map(rows)
-                    .collect(),
-                None,
-            ),
+            FibFilter::First(limit) => {
+                let first = configured.iter_with(dynamic).take(limit);
+                (first.flat_map(rows).collect(), None)
+            }
             FibFilter::Lookup(address) => {
                 let found = configured.lookup_with(dynamic, address).map(rows);
                 (found.unwrap_or_default(), Some(address.to_string()))
@@ -144,14 +135,10 @@ impl RouteTables {
     }
 
     pub(crate) fn rib(&self, filter: &RibFilter) -> RibReply {
-        let is_wanted = |origin: Origin| {
-            filter
-                .origin
-                .as_ref()
-                .is_none_or(|it| it == origin.as_str())
-        };
-        let typed = self.configured_routes();
-        let sources = Origin::ALL.map(|origin| (origin, self.source(origin, &typed)));
+        let only = filter.origin.as_ref();
+        let is_wanted = |origin: Origin| only.is_none_or(|it| it == origin.as_str());
+        let configured = self.configured_routes();
+        let sources = Origin::ALL.map(|origin| (origin, self.source(origin, &configured)));
         let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
         let total = wanted.map(|(_, source)| source.routes).sum();
         let learnt = self.view.stack.iter().flat_map(|_| self.view.learnt.iter());
@@ -160,7 +147,7 @@ impl RouteTables {
         let learnt = learnt
             .take(filter.limit)
             .map(|it| (it.prefix, Path::clone(it.path), None));
-        let mut all: Vec<_> = typed
+        let mut all: Vec<_> = configured
             .into_iter()
             .filter(|(_, path, _)| is_wanted(path.origin()))
             .chain(learnt)
@@ -188,8 +175,8 @@ impl RouteTables {
 
     /// How many routes the RIB has of each origin.
     fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
-        let typed = self.configured_routes();
-        Origin::ALL.map(|origin| (origin, self.source(origin, &typed).routes))
+        let configured = self.configured_routes();
+        Origin::ALL.map(|origin| (origin, self.source(origin, &configured).routes))
     }
 
     fn age(&self, route: fib::Route<'_>) -> &'static str {
@@ -212,10 +199,8 @@ impl RouteTables {
         if has_live_hop(&selected) || *selected.target() == Target::Blackhole {
             return selected;
         }
-        let tables = [
-            &self.view.routing.next_hops.live_routes,
-            &self.view.routing.fib,
-        ];
+        let routing = &self.view.routing;
+        let tables = [&routing.next_hops.live_routes, &routing.fib];
         let backup = tables
             .into_iter()
             .filter_map(|it| it.get(prefix))
@@ -244,13 +229,15 @@ impl RouteTables {
         (configured.len_of(origin) + dynamic.len_of(origin) - beaten) as u64
     }
 
-    pub(crate) fn source(&self, origin: Origin, typed: &[ConfiguredRoute]) -> RouteSource {
+    pub(crate) fn source(&self, origin: Origin, configured: &[ConfiguredRoute]) -> RouteSource {
         let stack = self.view.stack.as_ref();
         let learnt = stack.and_then(|stack| stack.selected.get(&origin).copied());
-        let typed = typed.iter().filter(|(_, path, _)| path.origin() == origin);
+        let configured = configured
+            .iter()
+            .filter(|(_, path, _)| path.origin() == origin);
         RouteSource {
             origin: origin.as_str().to_owned(),
-            routes: (typed.count() + learnt.unwrap_or_default()) as u64,
+            routes: (configured.count() + learnt.unwrap_or_default()) as u64,
             in_fib: self.in_fib(origin),
             stale: stack.map_or(0, |stack| stack.stale.len_of(origin) as u64),
         }
@@ -274,12 +261,8 @@ impl RouteTables {
                 (path.origin(), path.distance()) == (Origin::Static, route.distance)
             };
             let live = self.view.routing.next_hops.live_routes.get(route.prefix);
-            let path = match self
-                .selected(route.prefix)
-                .into_iter()
-                .chain(live)
-                .find(is_it)
-            {
+            let mut paths = self.selected(route.prefix).into_iter().chain(live);
+            let path = match paths.find(is_it) {
                 Some(path) => Path::clone(path),
                 None => Path::new(
                     Origin::Static,

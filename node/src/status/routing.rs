@@ -31,13 +31,12 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         Placement::Active => "active".to_owned(),
         Placement::Both => "both".to_owned(),
     });
-    let lacks = view.faults.iter();
-    let troubles = lacks.filter(|lack| !matches!(lack, RoutingFault::Convergence { .. }));
+    let faults = view.faults.iter();
+    let faults = faults.filter(|it| !matches!(it, RoutingFault::Convergence { .. }));
+    let troubles = faults.map(|fault| format!("{fault}; {}", fault.next_step()));
     let elsewhere = RoutingReply {
         placement,
-        troubles: troubles
-            .map(|lack| format!("{lack}; {}", lack.next_step()))
-            .collect(),
+        troubles: troubles.collect(),
         sweeps: view.sweeps.iter().map(sweep).collect(),
         ..RoutingReply::default()
     };
@@ -45,17 +44,14 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         return elsewhere;
     };
     let seen = &stack.status.observation;
+    let adjacencies = seen.adjacencies.iter();
     RoutingReply {
         is_here: true,
         is_connected: stack.is_connected,
         protocols: protocol_rows(ctx, &view, stack),
         daemons: daemon_rows(ctx, stack),
         bgp_neighbors: seen.sessions.iter().map(bgp_neighbor).collect(),
-        ospf_neighbors: seen
-            .adjacencies
-            .iter()
-            .map(|it| ospf_neighbor(ctx, it))
-            .collect(),
+        ospf_neighbors: adjacencies.map(|it| ospf_neighbor(ctx, it)).collect(),
         ..elsewhere
     }
 }
@@ -72,14 +68,11 @@ fn protocol_rows(
             Convergence::Settling { since, .. } => ("settling", since),
             Convergence::Converged { since } => ("converged", since),
         };
-        let until = protocol
-            .holds_since()
-            .zip(hold)
-            .map(|(since, hold)| since + hold);
+        let until = protocol.holds_since().zip(hold).map(|(at, hold)| at + hold);
         RoutingProtocol {
             name: origin.as_str().to_owned(),
             state: state.to_owned(),
-            since_unix_ms: ctx.clock.unix_nanos(since) / 1_000_000,
+            since_unix_ms: ctx.unix_ms(since),
             routes: view.learnt.len_of(origin) as u64,
             stale: stack.stale.len_of(origin) as u64,
             hold_left_ms: until.map(|until| millis(ctx.clock.until(until))),
@@ -91,19 +84,16 @@ fn protocol_rows(
 
 fn daemon_rows(ctx: &NodeView, stack: &StackView) -> Vec<RoutingDaemon> {
     let now = ctx.clock.now();
-    let daemons = stack
-        .status
-        .daemons
-        .iter()
-        .map(|(daemon, state)| RoutingDaemon {
-            name: daemon.to_string(),
-            process_id: state.running.map(|(id, _)| id),
-            uptime_ms: state
-                .running
-                .map(|(_, since)| millis(now.saturating_since(since))),
-            failures: state.failures,
-            last_failure: state.last_failure.clone().map(|(_, why)| why),
-        });
+    let daemons = stack.status.daemons.iter();
+    let daemons = daemons.map(|(daemon, state)| RoutingDaemon {
+        name: daemon.to_string(),
+        process_id: state.running.map(|(id, _)| id),
+        uptime_ms: state
+            .running
+            .map(|(_, since)| millis(now.saturating_since(since))),
+        failures: state.failures,
+        last_failure: state.last_failure.clone().map(|(_, why)| why),
+    });
     daemons.collect()
 }
 
@@ -133,41 +123,32 @@ fn bgp_neighbor(session: &frr::BgpSession) -> BgpNeighbor {
     }
 }
 
-fn sweep(
-    SweepRecord {
-        unix_ms,
-        sweep,
-        away_ms,
-    }: &SweepRecord,
-) -> RouteSweep {
+fn sweep(record: &SweepRecord) -> RouteSweep {
+    let sweep = &record.sweep;
     let (cause, awaited) = match &sweep.cause {
         SweepCause::Converged => (CONVERGED, Vec::new()),
         SweepCause::HoldTime(awaited) => (HOLD_TIME, awaited.clone()),
         SweepCause::NotConfigured => ("not configured", Vec::new()),
     };
     RouteSweep {
-        unix_ms: *unix_ms,
+        unix_ms: record.unix_ms,
         protocol: sweep.origin.as_str().to_owned(),
         cause: cause.to_owned(),
         awaited,
         held_ms: millis(sweep.held_for),
         swept: sweep.swept as u64,
         kept: sweep.kept as u64,
-        without_graceful_restart: absences(away_ms),
+        without_graceful_restart: absences(&record.away_ms),
     }
 }
 
 /// Builds the sweep row from the control group's convergence record of a takeover at `taken_unix_ms`.
 pub(crate) fn recorded_sweep(record: &raft_state::Convergence, taken_unix_ms: u64) -> RouteSweep {
+    let is_converged = record.awaited.is_empty();
     RouteSweep {
         unix_ms: taken_unix_ms.saturating_add(record.held_ms),
         protocol: record.protocol.clone(),
-        cause: if record.awaited.is_empty() {
-            CONVERGED
-        } else {
-            HOLD_TIME
-        }
-        .to_owned(),
+        cause: if is_converged { CONVERGED } else { HOLD_TIME }.to_owned(),
         awaited: record.awaited.clone(),
         held_ms: record.held_ms,
         swept: record.swept,

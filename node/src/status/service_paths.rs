@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use config::valid::Delivery;
+use config::valid::{Delivery, Router};
 use ops::ApiError;
 use proto::ops::{PathProbe, ServicePath, ServicePathsReply, ShowServicePathsRequest};
 use types::{Giid, Name};
@@ -18,11 +18,8 @@ impl Query for ShowServicePathsRequest {
         let names = interface_names(ctx);
         let mut paths: Vec<_> = statuses.iter().map(|it| describe(&names, it)).collect();
         let valid = ctx.valid();
-        for route in valid
-            .router(&ctx.site.router)
-            .iter()
-            .flat_map(|it| &it.service_routes)
-        {
+        let router = valid.router(&ctx.site.router);
+        for route in router.iter().flat_map(|it| &it.service_routes) {
             let delivery = match route.delivery {
                 Delivery::LearnedRoutes if route.options.nat_target.is_none() => "learned-routes",
                 Delivery::Peers(_) => "peer",
@@ -51,16 +48,10 @@ pub(crate) fn failed_paths(ctx: &NodeView) -> Vec<(String, String)> {
     let alarm = |status: &PathStatus| {
         let fault = status.fault?;
         let interface = names.get(&status.hop?.interface)?;
-        let subject = format!(
-            "{} by {interface} ({})",
-            status.path.route.name,
-            family(status)
-        );
-        let message = format!(
-            "path {subject} of service {} has failed: {}",
-            status.path.service,
-            fault.as_str()
-        );
+        let (route, service) = (&status.path.route.name, &status.path.service);
+        let subject = format!("{route} by {interface} ({})", family(status));
+        let fault = fault.as_str();
+        let message = format!("path {subject} of service {service} has failed: {fault}");
         Some((subject, message))
     };
     // One link may carry a thousand port forwards.
@@ -72,15 +63,9 @@ pub(crate) fn failed_paths(ctx: &NodeView) -> Vec<(String, String)> {
 
 fn interface_names(ctx: &NodeView) -> BTreeMap<Giid, Name> {
     let valid = ctx.valid();
-    let nodes = valid
-        .router(&ctx.site.router)
-        .into_iter()
-        .flat_map(|it| &it.nodes);
-    nodes
-        .flat_map(|it| &it.device_interfaces)
-        .flat_map(|it| &it.network_interfaces)
-        .map(|it| (it.giid, it.name.clone()))
-        .collect()
+    let router = valid.router(&ctx.site.router).into_iter();
+    let interfaces = router.flat_map(Router::all_interfaces);
+    interfaces.map(|it| (it.giid, it.name.clone())).collect()
 }
 
 fn family(status: &PathStatus) -> &'static str {
@@ -100,24 +85,18 @@ fn describe(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> ServicePath {
             .filter(|it| it.misses == 0)
             .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
     });
+    let interface = status.hop.and_then(|it| names.get(&it.interface));
+    let open_hop = status.hop.filter(|it| !it.is_closed());
     ServicePath {
         service: status.path.service.to_string(),
         service_route: route.name.to_string(),
         delivery: route.target.map_or("next-hop", |_| "nat-target").to_owned(),
         family: Some(family(status).to_owned()),
-        interface: status
-            .hop
-            .and_then(|it| names.get(&it.interface))
-            .map(Name::to_string),
-        gateway: status
-            .hop
-            .filter(|it| !it.is_closed())
-            .map(|it| it.neighbor.to_string()),
-        nat_target: route.target.map(|ip| {
-            route.target_port.map_or_else(
-                || ip.to_string(),
-                |port| SocketAddr::new(ip, port).to_string(),
-            )
+        interface: interface.map(Name::to_string),
+        gateway: open_hop.map(|it| it.neighbor.to_string()),
+        nat_target: route.target.map(|ip| match route.target_port {
+            Some(port) => SocketAddr::new(ip, port).to_string(),
+            None => ip.to_string(),
         }),
         tenants: route.tenants.iter().map(ToString::to_string).collect(),
         priority: Some(route.priority),

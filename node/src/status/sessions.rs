@@ -36,10 +36,7 @@ impl Query for ShowSessionsRequest {
         let interfaces = ctx.data_plane.interfaces().list();
         let name = |giid: Giid| {
             let found = interfaces.iter().find(|interface| interface.giid == giid);
-            found.map_or_else(
-                || format!("giid {giid}"),
-                |interface| interface.name.to_string(),
-            )
+            found.map_or_else(|| format!("giid {giid}"), |it| it.name.to_string())
         };
         let nodes = ctx.site.nodes().into_iter();
         let nodes: Vec<_> = nodes
@@ -64,22 +61,15 @@ impl Query for ShowSessionsRequest {
 }
 
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
-    let (counts, all) = (
-        ctx.data_plane.status().counts(),
-        ctx.records.traffic.get().all,
-    );
+    let counts = ctx.data_plane.status().counts();
+    let all = ctx.records.traffic.get().all;
+    let (received, transmitted) = (all.received, all.transmitted);
     let arrivals = ctx.thread_stats.get().new_sessions_per_s;
     let utilization = ctx.thread_stats.get().load.average;
     let figures = [
-        ("bandwidth", Some(all.received.all + all.transmitted.all)),
-        (
-            "bandwidth-tcp",
-            Some(all.received.tcp + all.transmitted.tcp),
-        ),
-        (
-            "bandwidth-udp",
-            Some(all.received.udp + all.transmitted.udp),
-        ),
+        ("bandwidth", Some(received.all + transmitted.all)),
+        ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
+        ("bandwidth-udp", Some(received.udp + transmitted.udp)),
         ("fabric-packets-crossed", count(counts.sent_to_peer)),
         ("fabric-sessions-taken", count(counts.moved_in)),
         ("modify-queue-depth", count(counts.pending_revalidation)),
@@ -95,12 +85,8 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 pub(crate) fn share_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
-    ctx.records
-        .traffic
-        .get()
-        .of(family)
-        .flat_map(of_share)
-        .collect()
+    let traffic = ctx.records.traffic.get();
+    traffic.of(family).flat_map(of_share).collect()
 }
 
 fn of_share((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {

@@ -28,7 +28,6 @@ use crate::process::format::{count_to_f64, millis};
 /// A metric's name, and its value if one is available.
 pub(crate) type NamedValue = (&'static str, Option<f64>);
 
-#[expect(clippy::too_many_lines, reason = "a table with a row for each family")]
 pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
     match family {
         Family::Threads => thread_stats(ctx),
@@ -41,24 +40,17 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
         | Family::ByNetworkInterface => share_stats(ctx, family),
         Family::Failovers => failover_stats(ctx),
         Family::Rib => rib_stats(ctx),
-        Family::Tables => table_usage(ctx).iter().flat_map(table_stats).collect(),
+        Family::Tables => each(&table_usage(ctx), table_stats),
         Family::Alarms => alarm_stats(ctx),
-        Family::Audit => stats(
-            &[],
-            [("events produced", count(ctx.records.snapshot.get().audited))],
-        ),
+        Family::Audit => {
+            let audited = ctx.records.snapshot.get().audited;
+            stats(&[], [("events produced", count(audited))])
+        }
         Family::Config => config_stats(ctx),
         Family::Metadata => metadata_stats(ctx),
         Family::SessionRecovery => recovery_stats(ctx),
-        Family::PeerPaths => answer_peers(ctx)
-            .paths
-            .iter()
-            .flat_map(peer_path_stats)
-            .collect(),
-        Family::WhatIf => failure_consequences(ctx)
-            .iter()
-            .flat_map(failure_cost_stats)
-            .collect(),
+        Family::PeerPaths => each(&answer_peers(ctx).paths, peer_path_stats),
+        Family::WhatIf => each(&failure_consequences(ctx), failure_cost_stats),
         Family::Pair => pair_stats(ctx),
         Family::Raft => {
             let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
@@ -71,16 +63,8 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
         Family::Links => link_stats(ctx),
         Family::Replication => stream_stats(ctx),
         Family::SessionSync => replication_stats(ctx),
-        Family::Vrrp => answer_vrrp(ctx)
-            .virtual_routers
-            .iter()
-            .flat_map(virtual_router_stats)
-            .collect(),
-        Family::Interfaces => answer_interfaces(ctx)
-            .interfaces
-            .iter()
-            .flat_map(interface_stats)
-            .collect(),
+        Family::Vrrp => each(&answer_vrrp(ctx).virtual_routers, virtual_router_stats),
+        Family::Interfaces => each(&answer_interfaces(ctx).interfaces, interface_stats),
         Family::Drops => drop_stats(ctx),
         Family::Fib => fib_stats(ctx),
         Family::RouteUpdates => route_update_stats(ctx),
@@ -90,28 +74,30 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
             .into_iter()
             .flat_map(|it| otlp_signal_stats(it, ctx.exporter.counts(it)))
             .collect(),
-        Family::Store => {
-            let kept = *ctx.records.store_stats.get();
-            stats(
-                &[],
-                [
-                    ("bytes", count(kept.bytes)),
-                    (
-                        "compaction-time",
-                        Some(kept.last_write_time.as_secs_f64() * 1e6),
-                    ),
-                    ("dropped", count(kept.dropped)),
-                    ("series", count(kept.series)),
-                ],
-            )
-        }
+        Family::Store => store_stats(ctx),
     }
 }
 
+fn each<T>(rows: &[T], of: fn(&T) -> Vec<Stat>) -> Vec<Stat> {
+    rows.iter().flat_map(of).collect()
+}
+
+fn store_stats(ctx: &NodeView) -> Vec<Stat> {
+    let store = *ctx.records.store_stats.get();
+    let write_us = store.last_write_time.as_secs_f64() * 1e6;
+    let values = [
+        ("bytes", count(store.bytes)),
+        ("compaction-time", Some(write_us)),
+        ("dropped", count(store.dropped)),
+        ("series", count(store.series)),
+    ];
+    stats(&[], values)
+}
+
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
-    let picture = Arc::clone(&ctx.records.snapshot.get().view);
+    let journal = Arc::clone(&ctx.records.snapshot.get().view);
     let of = |(word, severity): &(&str, Severity)| {
-        let keys = picture.alarms.keys();
+        let keys = journal.alarms.keys();
         let active = keys.filter(|key| AlarmDefinition::of(&key.kind).severity == *severity);
         stats(&[word], [("active", size(active.count()))])
     };
@@ -119,37 +105,29 @@ fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 fn config_stats(ctx: &NodeView) -> Vec<Stat> {
+    let committed = ctx.cluster.control.state().revision().0;
+    let running = ctx.running.get().record.revision.0;
     let values = [
-        (
-            "committed-revision",
-            count(ctx.cluster.control.state().revision().0),
-        ),
-        (
-            "running-revision",
-            count(ctx.running.get().record.revision.0),
-        ),
+        ("committed-revision", count(committed)),
+        ("running-revision", count(running)),
     ];
     stats(&[], values)
 }
 
 fn pair_stats(ctx: &NodeView) -> Vec<Stat> {
     let verdict = ctx.verdict.get();
+    let is_protected = verdict.judgement.verdict == ha::verdict::Verdict::Protected;
     let values = [
         ("active", flag(ctx.roles.is_active())),
-        (
-            "failed-checks",
-            count(verdict.judgement.failed.len() as u64),
-        ),
-        (
-            "protected",
-            flag(verdict.judgement.verdict == ha::verdict::Verdict::Protected),
-        ),
+        ("failed-checks", size(verdict.judgement.failed.len())),
+        ("protected", flag(is_protected)),
         ("ready", flag(verdict.assessment.ready)),
     ];
     stats(&[], values)
 }
 
 fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats) -> Vec<Stat> {
+    let latency_us = raft_stats.proposal_latency.as_secs_f64() * 1e6;
     let values = [
         ("append-failures", count(raft_stats.append_failures)),
         ("applied-index", count(group.applied)),
@@ -157,10 +135,7 @@ fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats)
         ("last-index", count(group.last_log)),
         ("leader", flag(group.leader == Some(ctx.site.id))),
         ("leader-changes", count(raft_stats.leader_changes)),
-        (
-            "proposal-latency",
-            Some(raft_stats.proposal_latency.as_secs_f64() * 1e6),
-        ),
+        ("proposal-latency", Some(latency_us)),
         ("proposals", count(raft_stats.proposals)),
         ("snapshot-bytes", count(raft_stats.snapshot_bytes)),
         ("term", count(group.term)),
@@ -169,30 +144,17 @@ fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats)
 }
 
 fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
-    let arriving = ctx.cluster.state.snapshot_progress();
+    let state = &ctx.cluster.state;
+    let percent = |(some, all): (u64, u64)| 100.0 * count_to_f64(some) / count_to_f64(all.max(1));
+    let progress = state.snapshot_progress().map_or(100.0, percent);
+    let installed = ctx.data_plane.status().counts().installed;
     let values = [
-        (
-            "bulk-progress",
-            Some(arriving.map_or(100.0, |(some, all)| {
-                100.0 * count_to_f64(some) / count_to_f64(all.max(1))
-            })),
-        ),
-        ("bytes", count(ctx.cluster.state.stats().proposed_bytes)),
-        (
-            "committed",
-            count(ctx.data_plane.status().counts().installed),
-        ),
-        ("dropped", count(ctx.cluster.state.refused())),
+        ("bulk-progress", Some(progress)),
+        ("bytes", count(state.stats().proposed_bytes)),
+        ("committed", count(installed)),
+        ("dropped", count(state.refused())),
         ("lag", count(millis(ctx.verdict.get().lag))),
-        (
-            "pending",
-            ctx.cluster
-                .state
-                .pending()
-                .try_into()
-                .ok()
-                .map(count_to_f64),
-        ),
+        ("pending", state.pending().try_into().ok().map(count_to_f64)),
     ];
     stats(&[], values)
 }
@@ -214,10 +176,8 @@ fn stream_stats(ctx: &NodeView) -> Vec<Stat> {
 fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
     let drops = ctx.data_plane.status().drops();
     let of = |reason: &DropReason| {
-        let dropped = drops
-            .iter()
-            .find(|it| it.reason == *reason)
-            .map_or(0, |it| it.count);
+        let found = drops.iter().find(|it| it.reason == *reason);
+        let dropped = found.map_or(0, |it| it.count);
         stat("dropped", &[&reason.to_string()], count_to_f64(dropped))
     };
     DropReason::ALL.iter().map(of).collect()
@@ -226,14 +186,10 @@ fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
 fn host_stats(ctx: &NodeView) -> Vec<Stat> {
     let host = ctx.thread_stats.get().host;
     let disk = answer_ha(ctx).storage.filter(|disk| disk.total_bytes > 0);
+    let free = disk.map(|it| count_to_f64(it.free_bytes) / count_to_f64(it.total_bytes));
     let values = [
         ("cpu usage", host.cpu),
-        (
-            "disk usage",
-            disk.map(|it| {
-                100.0 * (1.0 - count_to_f64(it.free_bytes) / count_to_f64(it.total_bytes))
-            }),
-        ),
+        ("disk usage", free.map(|free| 100.0 * (1.0 - free))),
         ("memory resident", host.resident),
         ("memory usage", host.memory),
     ];
@@ -250,12 +206,10 @@ fn table_stats(table: &TableUsage) -> Vec<Stat> {
 }
 
 fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
+    let conflated = now.counts.channels().map(|(_, it)| it.conflated).sum();
     let values = [
         ("cache-bytes", size(now.bytes)),
-        (
-            "conflated",
-            count(now.counts.channels().map(|(_, it)| it.conflated).sum()),
-        ),
+        ("conflated", count(conflated)),
         ("connections", size(now.connections)),
         ("messages", count(now.counts.messages)),
         ("recoveries here", count(now.counts.recovered_here)),
@@ -283,22 +237,15 @@ fn otlp_signal_stats(signal: Signal, counts: telemetry::Counts) -> Vec<Stat> {
 }
 
 fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
+    let quality = path.quality;
     let values = [
-        ("jitter", path.quality.map(|it| count_to_f64(it.jitter_us))),
-        (
-            "latency",
-            path.quality.map(|it| count_to_f64(it.latency_us)),
-        ),
-        ("loss", path.quality.map(|it| it.loss_percent)),
+        ("jitter", quality.map(|it| count_to_f64(it.jitter_us))),
+        ("latency", quality.map(|it| count_to_f64(it.latency_us))),
+        ("loss", quality.map(|it| it.loss_percent)),
         ("up", flag(path.status == "up")),
     ];
-    stats(
-        &[
-            &path.peer,
-            &format!("{}/{}", path.interface, path.destination),
-        ],
-        values,
-    )
+    let name = format!("{}/{}", path.interface, path.destination);
+    stats(&[&path.peer, &name], values)
 }
 
 fn failure_cost_stats(failure: &HaConsequence) -> Vec<Stat> {

@@ -38,16 +38,14 @@ impl Query for ShowProcessorsRequest {
             events: actor.events,
             stalled_for_ms: actor.stalled_for.map(millis),
         });
+        let alarm = &stats.load.average_alarm;
+        let time_until = |at: types::Instant| millis(at.saturating_since(ctx.clock.now()));
         Ok(ProcessorsReply {
             processors: processors.collect(),
             average_percent: stats.load.average,
-            triggered_for_ms: stats.load.average_alarm.raised_for().map(millis),
-            changes_in_ms: stats
-                .load
-                .average_alarm
-                .ends_at()
-                .map(|at| millis(at.saturating_since(ctx.clock.now()))),
-            alarm_state: stats.load.average_alarm.state().as_str().to_owned(),
+            triggered_for_ms: alarm.raised_for().map(millis),
+            changes_in_ms: alarm.ends_at().map(time_until),
+            alarm_state: alarm.state().as_str().to_owned(),
             actors: actors.collect(),
             ..ProcessorsReply::default()
         })
@@ -56,10 +54,8 @@ impl Query for ShowProcessorsRequest {
 
 pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
-    let each = stats
-        .threads
-        .iter()
-        .flat_map(|(name, thread)| of_thread(name, thread));
+    let threads = stats.threads.iter();
+    let each = threads.flat_map(|(name, thread)| of_thread(name, thread));
     let tasks = stats.threads.values().filter_map(|thread| thread.tasks);
     each.chain(queues(PIPELINE_LABEL, pipeline(tasks)))
         .collect()
@@ -67,10 +63,8 @@ pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
 
 pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
-    let processors = stats
-        .threads
-        .iter()
-        .filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
+    let threads = stats.threads.iter();
+    let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
     service_area(pipeline(processors.filter_map(|(_, thread)| thread.tasks)))
 }
 

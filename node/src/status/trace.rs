@@ -227,12 +227,10 @@ fn notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
             DropReason::HostServiceDenied | DropReason::NoService | DropReason::UnsolicitedInbound
         )
     );
+    let service = trace.service.as_ref().map(Name::as_str);
     let notes = [
         (
-            trace
-                .service
-                .as_ref()
-                .is_some_and(|it| it.as_str() == "<firewall>"),
+            service == Some("<firewall>"),
             "No service delivers the flow. The rule allows it, and it follows the FIB.",
         ),
         (

@@ -41,9 +41,7 @@ fn virtual_router(ctx: &NodeView, configured: u8, member: &MemberStatus) -> Virt
         interval_ms: u32::try_from(millis(member.interval.duration())).unwrap_or(u32::MAX),
         active_router: member.active_router.map(|address| address.to_string()),
         transitions: member.became_active,
-        last_change_unix_ms: member
-            .last_change
-            .map(|at| ctx.clock.unix_nanos(at) / 1_000_000),
+        last_change_unix_ms: member.last_change.map(|at| ctx.unix_ms(at)),
         adverts_sent: member.adverts_sent,
         adverts_received: member.adverts_received,
         adverts_invalid: member.invalid.iter().map(|(_, count)| count).sum(),

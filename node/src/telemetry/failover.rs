@@ -20,7 +20,7 @@ const IMPACT_TIMEOUT: Duration = MEASUREMENT_PERIOD.saturating_add(Duration::fro
 #[derive(Debug, Default)]
 pub(super) struct ExportState(BTreeMap<(Name, Epoch), TakeoverProgress>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct TakeoverProgress {
     since: Instant,
     /// Whether this node's phase or demotion spans have been exported.
@@ -33,28 +33,19 @@ struct TakeoverProgress {
     has_adopted: bool,
 }
 
-impl TakeoverProgress {
-    const fn at(since: Instant) -> Self {
-        Self {
-            since,
-            is_exported: false,
-            has_root: false,
-            protocols: 0,
-            has_adopted: false,
-        }
-    }
-}
-
 impl ExportState {
     pub(super) fn export(&mut self, ctx: &Telemetry, is_last: bool) {
         let (state, now) = (ctx.view.cluster.control.state(), ctx.view.clock.now());
-        let started_ms = ctx.view.clock.unix_nanos(Instant::START) / 1_000_000;
+        let started_ms = ctx.view.unix_ms(Instant::START);
         let all = || state.role_changes().iter();
         self.0
             .retain(|(group, epoch), _| all().any(|it| (&it.group, it.epoch) == (group, *epoch)));
         for (taken, phases) in all().filter_map(|it| Some((it, it.takeover?))) {
             let seen = self.0.entry((taken.group.clone(), taken.epoch));
-            let seen = seen.or_insert_with(|| TakeoverProgress::at(now));
+            let seen = seen.or_insert_with(|| TakeoverProgress {
+                since: now,
+                ..TakeoverProgress::default()
+            });
             let of_group = || all().filter(|it| it.group == taken.group);
             let before = of_group()
                 .filter(|it| it.takeover.is_some() && it.epoch < taken.epoch)

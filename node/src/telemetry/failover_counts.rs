@@ -46,54 +46,36 @@ impl Counted {
     }
 
     pub(super) fn update(&mut self, ctx: &Telemetry) {
-        let (state, before) = (
-            ctx.view.cluster.control.state(),
-            std::mem::take(&mut self.0),
-        );
+        let state = ctx.view.cluster.control.state();
+        let before = std::mem::take(&mut self.0);
         let sessions = |outcome, count| {
-            ctx.tally.add(
-                &FAILOVER_SESSIONS,
-                &[("outcome", outcome)],
-                count_to_f64(count),
-            );
+            let (labels, count) = ([("outcome", outcome)], count_to_f64(count));
+            ctx.tally.add(&FAILOVER_SESSIONS, &labels, count);
         };
         for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
             let timelines = timelines.get();
-            for (takeover, reason) in timelines
-                .failovers()
-                .filter_map(|it| Some((it, it.reason?)))
-            {
+            let failovers = timelines.failovers();
+            for (takeover, reason) in failovers.filter_map(|it| Some((it, it.reason?))) {
                 let key = (role.name.clone(), takeover.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
                     ctx.tally.add(&FAILOVERS, &named(reason), 1.0);
                     sessions("adopted", takeover.sessions);
-                    ctx.tally.time(
-                        &OUTAGE,
-                        &[(CAUSE, reason.as_str())],
-                        takeover.outage().unwrap_or_default(),
-                    );
+                    let outage = takeover.outage().unwrap_or_default();
+                    ctx.tally.time(&OUTAGE, &[(CAUSE, reason.as_str())], outage);
                     Done::default()
                 });
-                let mut records = state
-                    .role_changes()
-                    .iter()
-                    .filter(|it| (&it.group, it.epoch) == (&key.0, key.1));
+                let changes = state.role_changes().iter();
+                let mut records = changes.filter(|it| (&it.group, it.epoch) == (&key.0, key.1));
                 if !done.phases
                     && let Some((taken, phases)) = records.find_map(|it| Some((it, it.takeover?)))
                 {
                     time(ctx, taken, phases);
                     done.phases = true;
                 }
-                if !done.losses
-                    && let Some(lost) = state
-                        .failover_impacts()
-                        .for_takeover(&key.0, key.1)
-                        .map(|it| it.lost)
-                {
-                    sessions(
-                        "lost",
-                        lost.not_replicated + lost.table_full + lost.port_collision,
-                    );
+                let impact = state.failover_impacts().for_takeover(&key.0, key.1);
+                if let Some(lost) = impact.map(|it| it.lost).filter(|_| !done.losses) {
+                    let count = lost.not_replicated + lost.table_full + lost.port_collision;
+                    sessions("lost", count);
                     done.losses = true;
                 }
                 self.0.insert(key, done);

@@ -31,13 +31,18 @@ impl FailoverTrace<'_> {
         ])
     }
 
+    /// A span of this node in the takeover's trace.
+    fn child(&self, name: &str, time: Range<u64>) -> Span {
+        Span::child(self.trace(self.taken), &self.ctx.view.site.node, name, time)
+    }
+
+    fn export(&self, spans: Vec<Span>) {
+        self.ctx.view.exporter.spans(spans, ExportPriority::Failure);
+    }
+
     fn with_common_attributes(&self, span: Span, phase: &str) -> Span {
-        let ahead_us = self
-            .ctx
-            .view
-            .roles
-            .first_status()
-            .and_then(|it| it.clock_ahead_us());
+        let status = self.ctx.view.roles.first_status();
+        let ahead_us = status.and_then(|it| it.clock_ahead_us());
         let span = span
             .with_optional("tandem.clock.offset", ahead_us.map(super::seconds))
             .with("tandem.node.name", self.ctx.view.site.node.as_str())
@@ -47,14 +52,14 @@ impl FailoverTrace<'_> {
     }
 
     pub(super) fn export_phases(&self, phases: TakeoverPhases) {
-        let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.ctx.view.site.node);
+        let (taken, node) = (self.taken, &self.ctx.view.site.node);
         let parts = phase_spans(taken, phases);
         let decided = nanos(taken.at_unix_ms);
         let announced =
             decided.saturating_add(phases.announced_us.unwrap_or(0).saturating_mul(1_000));
         let transition = self.transition(decided..announced, "active");
         let part = |(name, phase, time): (_, _, Option<_>)| {
-            let span = self.with_common_attributes(Span::child(trace, node, name, time?), phase);
+            let span = self.with_common_attributes(self.child(name, time?), phase);
             Some(if phase == "vip" {
                 span.with_parent(&transition)
             } else {
@@ -62,22 +67,14 @@ impl FailoverTrace<'_> {
             })
         };
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
-        let Range {
-            start: started,
-            end,
-        } = takeover_time_range(taken, phases);
+        let time = takeover_time_range(taken, phases);
         spans.push(transition);
-        self.ctx.view.exporter.spans(spans, ExportPriority::Failure);
-        let body = format!(
-            "node {node} is taking over {}: {}",
-            taken.group, taken.cause
-        );
-        self.log("tandem.ha.failover.started", started, body);
-        self.log(
-            "tandem.ha.failover.completed",
-            end,
-            format!("node {node} has taken {}: {}", taken.group, taken.cause),
-        );
+        self.export(spans);
+        let (group, cause) = (&taken.group, &taken.cause);
+        let body = format!("node {node} is taking over {group}: {cause}");
+        self.log("tandem.ha.failover.started", time.start, body);
+        let body = format!("node {node} has taken {group}: {cause}");
+        self.log("tandem.ha.failover.completed", time.end, body);
     }
 
     /// Exports the root span. It follows the phase spans, because it carries the takeover's results.
@@ -95,25 +92,16 @@ impl FailoverTrace<'_> {
             .with_optional("tandem.failover.outage_s", self.outage_s())
             .with("tandem.failover.sessions.kept", phases.sessions)
             .with_optional("tandem.failover.sessions.lost", lost);
-        let root = with_cause(
-            self.with_common_attributes(root, "total"),
-            (reason(self.ctx, taken), &taken.cause),
-        );
-        self.ctx
-            .view
-            .exporter
-            .spans(vec![root], ExportPriority::Failure);
+        let root = self.with_common_attributes(root, "total");
+        let why = (reason(self.ctx, taken), taken.cause.as_str());
+        self.export(vec![with_cause(root, why)]);
     }
 
     fn outage_s(&self) -> Option<f64> {
         let mut groups = self.ctx.view.roles.iter().zip(&self.ctx.view.timelines);
-        let timeline = groups
-            .find(|(role, _)| role.name == self.taken.group)?
-            .1
-            .get();
-        let failover = timeline
-            .failovers()
-            .find(|it| it.epoch == self.taken.epoch)?;
+        let (_, timeline) = groups.find(|(role, _)| role.name == self.taken.group)?;
+        let (timeline, epoch) = (timeline.get(), self.taken.epoch);
+        let failover = timeline.failovers().find(|it| it.epoch == epoch)?;
         Some(failover.outage()?.as_secs_f64())
     }
 
@@ -125,12 +113,7 @@ impl FailoverTrace<'_> {
 
     /// Builds one VRRP transition span for all virtual routers of the group, which change state together.
     fn transition(&self, time: Range<u64>, to: &str) -> Span {
-        let span = Span::child(
-            self.trace(self.taken),
-            &self.ctx.view.site.node,
-            "vrrp.transition",
-            time,
-        );
+        let span = self.child("vrrp.transition", time);
         self.with_common_attributes(span.with(STATE, to), "vip")
     }
 
@@ -138,18 +121,11 @@ impl FailoverTrace<'_> {
     /// export yet.
     pub(super) fn export_adopted_sessions(&self, is_last: bool) -> Option<()> {
         let (ctx, started) = (self.ctx, self.taken.at_unix_ms);
-        let (count, last) =
-            ctx.moves
-                .after_takeover(started, ctx.view.clock.unix_millis(), is_last)?;
-        let span = Span::child(
-            self.trace(self.taken),
-            &ctx.view.site.node,
-            "ops.takeover",
-            nanos(started)..nanos(last),
-        );
-        let span =
-            self.with_common_attributes(span.with("tandem.ws.sessions.adopted", count), "ops");
-        ctx.view.exporter.spans(vec![span], ExportPriority::Failure);
+        let now_ms = ctx.view.clock.unix_millis();
+        let (count, last) = ctx.moves.after_takeover(started, now_ms, is_last)?;
+        let span = self.child("ops.takeover", nanos(started)..nanos(last));
+        let span = span.with("tandem.ws.sessions.adopted", count);
+        self.export(vec![self.with_common_attributes(span, "ops")]);
         Some(())
     }
 
@@ -159,20 +135,13 @@ impl FailoverTrace<'_> {
         let started = self.taken.at_unix_ms;
         let [start, end] = [started, started.saturating_add(protocol.held_ms)].map(nanos);
         let part = format!("{}/{}", self.ctx.view.site.node, protocol.protocol);
-        let mut span = Span::child(
-            self.trace(self.taken),
-            &part,
-            "routing.takeover",
-            start..end,
-        )
-        .with("tandem.routing.protocol", protocol.protocol.as_str())
-        .with("tandem.routing.routes.kept", protocol.kept)
-        .with("tandem.routing.routes.swept", protocol.swept);
+        let trace = self.trace(self.taken);
+        let mut span = Span::child(trace, &part, "routing.takeover", start..end)
+            .with("tandem.routing.protocol", protocol.protocol.as_str())
+            .with("tandem.routing.routes.kept", protocol.kept)
+            .with("tandem.routing.routes.swept", protocol.swept);
         span.is_error = !protocol.awaited.is_empty();
-        self.ctx.view.exporter.spans(
-            vec![self.with_common_attributes(span, "control")],
-            ExportPriority::Failure,
-        );
+        self.export(vec![self.with_common_attributes(span, "control")]);
     }
 
     pub(super) fn export_crash(&self, back_ms: u64) {
@@ -185,11 +154,7 @@ impl FailoverTrace<'_> {
     pub(super) fn export_step_down(&self, left: &RoleChange) {
         let at = left.at_unix_ms;
         self.export_demotion(at..at, (reason(self.ctx, left), &left.cause));
-        let transition = self.transition(nanos(at)..nanos(at), "backup");
-        self.ctx
-            .view
-            .exporter
-            .spans(vec![transition], ExportPriority::Failure);
+        self.export(vec![self.transition(nanos(at)..nanos(at), "backup")]);
     }
 
     fn export_demotion(
@@ -197,30 +162,17 @@ impl FailoverTrace<'_> {
         unix_ms: Range<u64>,
         why @ (_, cause): (Option<FailoverReason>, &str),
     ) {
-        let (node, [start, end]) = (
-            &self.ctx.view.site.node,
-            [unix_ms.start, unix_ms.end].map(nanos),
-        );
-        let span = self.with_common_attributes(
-            Span::child(self.trace(self.taken), node, "ha.demote", start..end),
-            "demote",
-        );
-        self.ctx
-            .view
-            .exporter
-            .spans(vec![with_cause(span, why)], ExportPriority::Failure);
-        self.log(
-            "tandem.ha.demoted",
-            start,
-            format!("node {node} has left {}: {cause}", self.taken.group),
-        );
+        let [start, end] = [unix_ms.start, unix_ms.end].map(nanos);
+        let span = self.with_common_attributes(self.child("ha.demote", start..end), "demote");
+        self.export(vec![with_cause(span, why)]);
+        let (node, group) = (&self.ctx.view.site.node, &self.taken.group);
+        let body = format!("node {node} has left {group}: {cause}");
+        self.log("tandem.ha.demoted", start, body);
     }
 
     fn log(&self, name: &'static str, unix_ns: u64, body: String) {
-        let attributes = vec![(
-            "tandem.ha.epoch",
-            self.taken.epoch.to_string().as_str().into(),
-        )];
+        let epoch = self.taken.epoch.to_string();
+        let attributes = vec![("tandem.ha.epoch", epoch.as_str().into())];
         let record = Record {
             name,
             unix_ns,
@@ -229,10 +181,8 @@ impl FailoverTrace<'_> {
             attributes,
             trace: Some(self.trace(self.taken)),
         };
-        self.ctx
-            .view
-            .exporter
-            .record(record, ExportPriority::Failure);
+        let exporter = &self.ctx.view.exporter;
+        exporter.record(record, ExportPriority::Failure);
     }
 }
 
@@ -240,19 +190,10 @@ impl FailoverTrace<'_> {
 pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<FailoverReason> {
     let mut groups = ctx.view.roles.iter().zip(&ctx.view.timelines);
     let timelines = groups.find(|(role, _)| role.name == change.group)?.1.get();
+    let epoch = change.epoch;
     match change.takeover {
-        Some(_) => {
-            timelines
-                .failovers()
-                .find(|it| it.epoch == change.epoch)?
-                .reason
-        }
-        None => {
-            timelines
-                .departures()
-                .find(|it| it.epoch == change.epoch)?
-                .reason
-        }
+        Some(_) => timelines.failovers().find(|it| it.epoch == epoch)?.reason,
+        None => timelines.departures().find(|it| it.epoch == epoch)?.reason,
     }
 }
 
@@ -289,35 +230,15 @@ pub(super) fn phase_spans(
     let decided = nanos(taken.at_unix_ms);
     let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
     let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
-    let (started, programmed) = (
-        earlier(phases.last_seen_us.unwrap_or(phases.detected_us)),
-        later(phases.programmed_us),
-    );
+    let started = earlier(phases.last_seen_us.unwrap_or(phases.detected_us));
+    let (detected, programmed) = (earlier(phases.detected_us), later(phases.programmed_us));
+    let until = |us: u64| programmed.min(later(us))..later(us);
+    let first_packet = phases.first_packet_us.map(until);
     [
-        (
-            "ha.detect",
-            "detect",
-            Some(started..earlier(phases.detected_us)),
-        ),
-        (
-            "ha.decide",
-            "decide",
-            Some(earlier(phases.detected_us)..decided),
-        ),
+        ("ha.detect", "detect", Some(started..detected)),
+        ("ha.decide", "decide", Some(detected..decided)),
         ("session.activate", "dataplane", Some(decided..programmed)),
-        (
-            "vrrp.garp",
-            "vip",
-            phases
-                .announced_us
-                .map(|us| programmed.min(later(us))..later(us)),
-        ),
-        (
-            "ha.first_packet",
-            "forwarding",
-            phases
-                .first_packet_us
-                .map(|us| programmed.min(later(us))..later(us)),
-        ),
+        ("vrrp.garp", "vip", phases.announced_us.map(until)),
+        ("ha.first_packet", "forwarding", first_packet),
     ]
 }

@@ -34,13 +34,9 @@ impl ExportState {
             ctx.view.exporter.record(record(ctx, event), priority);
         });
         let before = std::mem::take(&mut self.shelved);
-        let shelved = answer_alarms(&ctx.view, true, None)
-            .unwrap_or_default()
-            .alarms;
-        for alarm in shelved
-            .into_iter()
-            .filter(|it| it.seen_by.contains(&ctx.view.site.node))
-        {
+        let reply = answer_alarms(&ctx.view, true, None).unwrap_or_default();
+        let shelved = reply.alarms.into_iter();
+        for alarm in shelved.filter(|it| it.seen_by.contains(&ctx.view.site.node)) {
             if !before.contains(&alarm.id) {
                 let body = format!("{} is shelved by {}", alarm.message, alarm.shelved());
                 let kind = ("tandem.alarm.kind", alarm.kind.as_str().into());
@@ -49,12 +45,8 @@ impl ExportState {
             self.shelved.insert(alarm.id);
         }
         if is_last {
-            export_record_now(
-                ctx,
-                PROCESS_EXITED_EVENT,
-                format!("node {} stops", ctx.view.site.node),
-                None,
-            );
+            let body = format!("node {} stops", ctx.view.site.node);
+            export_record_now(ctx, PROCESS_EXITED_EVENT, body, None);
         }
     }
 }
@@ -116,16 +108,11 @@ fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
     attributes.push(("tandem.event.sequence", event.sequence.into()));
     attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
     if let Some((_, key)) = &event.alarm {
+        let category = alarms::AlarmDefinition::of(&key.kind).category.as_str();
         attributes.extend([
             ("tandem.alarm.kind", key.kind.as_str().into()),
             ("tandem.alarm.severity", event.severity.as_str().into()),
-            (
-                "tandem.alarm.category",
-                alarms::AlarmDefinition::of(&key.kind)
-                    .category
-                    .as_str()
-                    .into(),
-            ),
+            ("tandem.alarm.category", category.into()),
         ]);
     }
     Record {

@@ -38,10 +38,8 @@ impl MovedSessions {
         now_ms: u64,
         is_last: bool,
     ) -> Option<(u64, u64)> {
-        let (all, span) = (
-            self.0.lock(),
-            taken_ms..taken_ms.saturating_add(millis(ADOPTION_WINDOW)),
-        );
+        let all = self.0.lock();
+        let span = taken_ms..taken_ms.saturating_add(millis(ADOPTION_WINDOW));
         let (count, last) = (1..)
             .zip(all.iter().filter(|it| span.contains(it)))
             .last()?;

@@ -29,10 +29,8 @@ pub(super) fn collectors(view: &NodeView) -> Collectors {
     let configured = configured(view);
     let collector = |signal| {
         let options = configured.as_ref().map(|it| collector_options(it, signal));
-        Some((
-            signal,
-            ENVIRONMENT.collector(signal, options.unwrap_or_default())?,
-        ))
+        let collector = ENVIRONMENT.collector(signal, options.unwrap_or_default())?;
+        Some((signal, collector))
     };
     Signal::ALL.into_iter().filter_map(collector).collect()
 }

@@ -19,20 +19,17 @@ use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
 use crate::health::{HealthMonitor, HealthSnapshot, HealthState};
 use crate::local_services;
-use crate::peer::rpc::PeerClient;
 use crate::process::inputs::Inputs;
 use crate::process::link_events::LinkWatcher;
 use crate::process::threads::{ThreadMonitor, ThreadStats};
-use crate::quorum;
-use crate::quorum::QuorumMonitor;
+use crate::quorum::{self, QuorumMonitor};
 use crate::redundancy::drill::DrillRunner;
 use crate::redundancy::link_checks::{KnownHosts, LinkCheckInputs};
 use crate::redundancy::placement::PlacementTask;
 use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
 use crate::replication::drift::{AuditState, Auditor, DriftStatus};
-use crate::replication::install;
-use crate::replication::install::Installer;
+use crate::replication::install::{self, Installer};
 use crate::replication::latency::{LatencyTracer, TraceEvent};
 use crate::replication::sync_state::{SyncMonitor, SyncProgress};
 use crate::roles::switchover::Role;
@@ -56,20 +53,15 @@ pub(super) fn start(
         super::routing::start(parts, running.clone(), links.clone(), subsystem)?;
     let services = watch::Sender::default();
     let conditions = start_tracking(
-        parts,
-        (&running, &verdict),
-        &routing,
-        &services,
-        &links,
-        subsystem,
+        parts, &running, &verdict, &routing, &services, &links, subsystem,
     );
     let groups = parts.roles.iter();
-    let placers = groups.map(|role| start_placement(parts, role, (&running, &verdict), subsystem));
+    let placers = groups.map(|role| start_placement(parts, role, &running, &verdict, subsystem));
     let placements = placers.collect();
     let kernel_addresses = start_devices(parts, &running, links, subsystem);
     start_sync_monitor(parts, subsystem);
     let dhcp = super::dhcp::start(parts, &running, subsystem);
-    start_reconciler(parts, (running_sender, &running), dhcp.leases(), subsystem);
+    start_reconciler(parts, running_sender, &running, dhcp.leases(), subsystem);
     let view = NodeView {
         quorum: start_quorum_monitor(parts, running.clone(), without_quorum, subsystem),
         local_services: start_local_services(parts, running.clone(), subsystem)?,
@@ -115,10 +107,7 @@ fn start_api(
         telemetry: Telemetry::new(view.clone()),
         view,
         records: parts.records.clone(),
-        peer: PeerClient {
-            site: parts.site.clone(),
-            cluster: parts.cluster.clone(),
-        },
+        peer: super::peer::client(parts),
         drills: start_drills(parts, subsystem),
         routing_requests,
         role_change_lock: Arc::default(),
@@ -190,10 +179,8 @@ fn start_thread_monitor(
 /// Starts the link checks and the tracking of conditions. Returns the conditions' status.
 fn start_tracking(
     parts: &SharedHandles,
-    (running, verdict): (
-        &watch::Receiver<RunningConfig>,
-        &watch::Receiver<HealthSnapshot>,
-    ),
+    running: &watch::Receiver<RunningConfig>,
+    verdict: &watch::Receiver<HealthSnapshot>,
     routing: &watch::Receiver<crate::routing::RoutingSnapshot>,
     services: &watch::Sender<ServiceReport>,
     links: &watch::Receiver<()>,
@@ -254,7 +241,6 @@ fn start_sync_monitor(parts: &SharedHandles, subsystem: &mut Subsystem) {
     subsystem.spawn_actor("sync-state", parts.clock, monitor);
 }
 
-/// Starts the drill runner, and returns its request queue.
 fn start_drills(
     parts: &SharedHandles,
     subsystem: &mut Subsystem,
@@ -298,10 +284,8 @@ fn start_devices(
 /// Starts the reconciler, and the task that writes the on-disk copy of the running configuration.
 fn start_reconciler(
     parts: &SharedHandles,
-    (sender, running): (
-        watch::Sender<RunningConfig>,
-        &watch::Receiver<RunningConfig>,
-    ),
+    sender: watch::Sender<RunningConfig>,
+    running: &watch::Receiver<RunningConfig>,
     leases: watch::Receiver<dhcp::Leases>,
     subsystem: &mut Subsystem,
 ) {
@@ -347,14 +331,11 @@ fn start_link_checks(
     subsystem.spawn_actor("link-checks", parts.clock, checks);
 }
 
-/// Starts the placement task of `role`, and returns its status.
 fn start_placement(
     parts: &SharedHandles,
     role: &Role,
-    (running, verdict): (
-        &watch::Receiver<RunningConfig>,
-        &watch::Receiver<HealthSnapshot>,
-    ),
+    running: &watch::Receiver<RunningConfig>,
+    verdict: &watch::Receiver<HealthSnapshot>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<placement::PlacementStatus> {
     let (view, shown) = watch::channel(placement::PlacementStatus::default());
@@ -413,7 +394,6 @@ fn start_installer(
     drift
 }
 
-/// Starts the quorum monitor, and returns its status.
 fn start_quorum_monitor(
     parts: &SharedHandles,
     running: watch::Receiver<RunningConfig>,

@@ -52,15 +52,9 @@ pub(super) fn start_redundancy(
         let (id, name) = (plan.group_id, plan.group.clone());
         let gate = gates.of(id).clone();
         let (outlet, events) = mailbox(takeover::EVENT_QUEUE_CAPACITY);
-        let redundancy = vrrp::start(
-            plan,
-            gate.clone(),
-            data_plane.replication().forwards_flooded(id),
-            clock,
-            outlet,
-            subsystem,
-        )
-        .with_context(|| format!("redundancy group {name} cannot be started"))?;
+        let flooded = data_plane.replication().forwards_flooded(id);
+        let redundancy = vrrp::start(plan, gate.clone(), flooded, clock, outlet, subsystem)
+            .with_context(|| format!("redundancy group {name} cannot be started"))?;
         event_queues.push(events);
         roles.push(Role {
             id,

@@ -3,13 +3,14 @@
 use runtime::Subsystem;
 
 use super::SharedHandles;
+use crate::address_sets;
+use crate::multicast;
 use crate::peer::leases::LeaseStream;
 use crate::peer::replicator::Replicator;
 use crate::peer::rpc::PeerClient;
 use crate::status::NodeView;
-use crate::{address_sets, multicast};
 
-fn client(parts: &SharedHandles) -> PeerClient {
+pub(super) fn client(parts: &SharedHandles) -> PeerClient {
     PeerClient {
         site: parts.site.clone(),
         cluster: parts.cluster.clone(),

@@ -68,6 +68,7 @@ fn start_group(
     let (first_packet_sender, first_packets) = mailbox(FIRST_PACKET_QUEUE_CAPACITY);
     let (timeline_sender, timeline) = watch::channel(Timeline::default());
     let (role_sender, role) = watch::channel(None);
+    let (records, data_plane) = (parts.records.clone(), parts.data_plane.clone());
     let takeover = RoleEventHandler {
         site: parts.site.clone(),
         group: group.clone(),
@@ -77,11 +78,7 @@ fn start_group(
         data_plane: parts.data_plane.clone(),
         first_packets,
         timeline: timeline_sender,
-        event_log: RoleEventLog::new(
-            parts.records.clone(),
-            group.clone(),
-            parts.data_plane.clone(),
-        ),
+        event_log: RoleEventLog::new(records, group.clone(), data_plane),
         role: role_sender,
     };
     subsystem.spawn_actor("takeover", parts.clock, takeover);

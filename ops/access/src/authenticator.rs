@@ -42,28 +42,19 @@ pub fn authenticate_local(
             return Ok(Caller::administrator(format!("uid {uid}")));
         }
         let user = access.users.iter().find(|user| user.uid == Some(uid));
-        return Ok(caller(
-            user.ok_or(Denied::UnknownAccount)?,
-            &format!("uid {uid}"),
-        ));
+        let user = user.ok_or(Denied::UnknownAccount)?;
+        return Ok(caller(user, &format!("uid {uid}")));
     };
-    let key = access
-        .api_keys
-        .iter()
-        .find(|known| known.hash.0 == hash)
-        .ok_or(Denied::Key)?;
+    let key = access.api_keys.iter().find(|known| known.hash.0 == hash);
+    let key = key.ok_or(Denied::Key)?;
     caller_for_key(access, key, &format!("key {}, uid {uid}", key.name)).ok_or(Denied::Key)
 }
 
 /// The caller for an API key, with the permissions that both its scopes and its user's roles allow.
 pub(crate) fn caller_for_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller> {
     let of_user = caller(access.users.iter().find(|user| user.name == key.user)?, how);
-    let capabilities = key
-        .scopes
-        .iter()
-        .copied()
-        .filter(|scope| of_user.may(*scope))
-        .collect();
+    let scopes = key.scopes.iter().copied();
+    let capabilities = scopes.filter(|scope| of_user.may(*scope)).collect();
     Some(Caller {
         capabilities,
         ..of_user
@@ -108,7 +99,7 @@ impl Authenticator {
     }
 }
 
-fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> {
+pub(crate) fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> {
     access.users.iter().find(|user| user.name.as_str() == name)
 }
 

@@ -9,7 +9,7 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::hmac;
 use types::access::{AuthenticatedClient, Caller};
 
-use crate::authenticator::{caller, caller_for_key};
+use crate::authenticator::{caller, caller_for_key, find_user};
 use crate::secret::hash_key;
 
 /// A login token with more time left was issued before the clock was set back, and is refused.
@@ -72,11 +72,7 @@ impl Realm<'_> {
         let ["login", name, until, _nonce] = claim.split('.').collect::<Vec<_>>()[..] else {
             return None;
         };
-        let user = self
-            .access
-            .users
-            .iter()
-            .find(|user| user.name.as_str() == name)?;
+        let user = find_user(self.access, name)?;
         let key = hmac::Key::new(
             hmac::HMAC_SHA256,
             &[&self.secret, user.password_hash.as_ref()?.0.as_bytes()].concat(),

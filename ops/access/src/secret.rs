@@ -21,10 +21,8 @@ pub fn new_key(random: &[u8; 32]) -> (String, String) {
 /// Hashes an API key with SHA-256. A fast hash suffices for 256 random bits, and comparing hashes leaks nothing about
 /// the key through timing.
 pub(crate) fn hash_key(key: &str) -> String {
-    format!(
-        "sha256:{}",
-        HEXLOWER.encode(digest(&SHA256, key.as_bytes()).as_ref())
-    )
+    let hash = digest(&SHA256, key.as_bytes());
+    format!("sha256:{}", HEXLOWER.encode(hash.as_ref()))
 }
 
 pub(crate) fn verify_password(password: &str, hash: &str) -> bool {
@@ -32,10 +30,10 @@ pub(crate) fn verify_password(password: &str, hash: &str) -> bool {
     /// passes.
     const MAX_COST: [(&str, u32); 2] = [("m", 256 << 10), ("t", 16)];
     PasswordHash::new(hash).is_ok_and(|hash| {
-        let is_bearable = MAX_COST
+        let is_within_limits = MAX_COST
             .iter()
             .all(|(name, most)| hash.params.get_decimal(*name).is_some_and(|it| it <= *most));
-        is_bearable
+        is_within_limits
             && Argon2::default()
                 .verify_password(password.as_bytes(), &hash)
                 .is_ok()

@@ -26,17 +26,13 @@ pub struct AlarmDefinition {
 impl AlarmDefinition {
     /// Finds the definition of `kind`, or a generic one for a kind that only the peer's software version defines.
     pub fn of(kind: &str) -> &'static Self {
-        CATALOG
-            .iter()
-            .find(|it| it.kind == kind)
-            .unwrap_or(&UNKNOWN)
+        let found = CATALOG.iter().find(|it| it.kind == kind);
+        found.unwrap_or(&UNKNOWN)
     }
 
     pub(crate) const fn windows(&self) -> (Duration, Duration) {
-        (
-            Duration::from_secs(self.hold_times_s.0),
-            Duration::from_secs(self.hold_times_s.1),
-        )
+        let (raise, clear) = self.hold_times_s;
+        (Duration::from_secs(raise), Duration::from_secs(clear))
     }
 }
 

@@ -8,21 +8,18 @@ use crate::view::Event;
 const PREFIX: &str = "configuration revision ";
 
 fn revision_in(topic: Topic, message: &str) -> Option<u64> {
-    let rest = message
-        .strip_prefix(PREFIX)
-        .filter(|_| topic == Topic::Config)?;
+    let rest = message.strip_prefix(PREFIX);
+    let rest = rest.filter(|_| topic == Topic::Config)?;
     rest.split(' ').next()?.parse().ok()
 }
 
 impl EventNote {
     /// The event of a commit. Its entry must have the time of the commit.
     pub fn commit(revision: u64, author: &str) -> Self {
+        let message = format!("{PREFIX}{revision} by {author} is committed");
         Self {
             by: Some(single_line(author)),
-            ..Self::new(
-                Topic::Config,
-                &format!("{PREFIX}{revision} by {author} is committed"),
-            )
+            ..Self::new(Topic::Config, &message)
         }
     }
 }

@@ -37,16 +37,12 @@ pub struct AlarmEvaluator {
 impl AlarmEvaluator {
     /// Creates the evaluator of `node`, and restores the alarms that it held before a restart.
     pub fn new(node: &str, view: &JournalView, now: Instant) -> Self {
+        let raised = Hysteresis::raised(now);
         let held = view
             .alarms
             .iter()
-            .filter(|(_, alarm)| alarm.holders.contains(node));
-        let held = held.map(|(key, alarm)| {
-            (
-                key.clone(),
-                (Hysteresis::raised(now), alarm.message.clone()),
-            )
-        });
+            .filter(|(_, it)| it.holders.contains(node));
+        let held = held.map(|(key, alarm)| (key.clone(), (raised, alarm.message.clone())));
         Self {
             node: node.to_owned(),
             windows: held.collect(),
@@ -74,10 +70,8 @@ impl AlarmEvaluator {
         let is_raised = |window: &Hysteresis| window.raised_for().is_some();
         let mut facts = Vec::new();
         for (key, (window, message)) in &self.windows {
-            let is_held = view
-                .alarms
-                .get(key)
-                .is_some_and(|it| it.holders.contains(&self.node));
+            let alarm = view.alarms.get(key);
+            let is_held = alarm.is_some_and(|it| it.holders.contains(&self.node));
             if is_raised(window) && !is_held {
                 facts.push(EntryPayload::Holds {
                     key: key.clone(),
@@ -88,10 +82,7 @@ impl AlarmEvaluator {
         for (key, alarm) in &view.alarms {
             let is_over = |holder: &&String| {
                 if **holder == self.node {
-                    !self
-                        .windows
-                        .get(key)
-                        .is_some_and(|(window, _)| is_raised(window))
+                    !self.windows.get(key).is_some_and(|it| is_raised(&it.0))
                 } else {
                     Some(holder.as_str()) != reachable_peer
                 }

@@ -141,7 +141,7 @@ impl From<EventNote> for EntryPayload {
 pub(crate) fn single_line(text: &str) -> String {
     text.chars()
         .take(600)
-        .map(|message| if message.is_control() { ' ' } else { message })
+        .map(|it| if it.is_control() { ' ' } else { it })
         .collect()
 }
 
@@ -237,15 +237,11 @@ impl Journal {
     /// The version vector to send to another journal, which replies with the missing entries.
     pub fn version_vector(&self) -> VersionVector {
         let newest: BTreeMap<_, _> = self.entries().map(|it| (&it.author, it.sequence)).collect();
-        let oldest = self
-            .entries
-            .first()
-            .filter(|_| self.entries.len() >= Self::CAPACITY);
+        let is_full = self.entries.len() >= Self::CAPACITY;
+        let oldest = self.entries.first().filter(|_| is_full);
+        let newest = newest.into_iter().map(|(author, at)| (author.clone(), at));
         VersionVector {
-            newest: newest
-                .into_iter()
-                .map(|(author, at)| (author.clone(), at))
-                .collect(),
+            newest: newest.collect(),
             floor: oldest.map_or(0, |oldest| oldest.sequence),
         }
     }
@@ -253,13 +249,8 @@ impl Journal {
     /// The first `limit` entries that a journal with the version vector `known` lacks.
     pub fn entries_missing_from(&self, known: &VersionVector, limit: usize) -> Vec<Entry> {
         let is_new = |it: &&Entry| {
-            it.sequence
-                > known
-                    .newest
-                    .get(&it.author)
-                    .copied()
-                    .unwrap_or(0)
-                    .max(known.floor)
+            let newest = known.newest.get(&it.author).copied().unwrap_or(0);
+            it.sequence > newest.max(known.floor)
         };
         self.entries().filter(is_new).take(limit).cloned().collect()
     }

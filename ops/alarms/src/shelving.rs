@@ -21,13 +21,8 @@ impl<'a> Shelves<'a> {
             [&shelf.node_pattern, &shelf.router_pattern, &shelf.message]
                 .map(|it| Regex::new(it.as_ref()?).ok())
         };
-        Self {
-            router,
-            shelves: shelves
-                .iter()
-                .map(|shelf| (shelf, patterns(shelf)))
-                .collect(),
-        }
+        let shelves = shelves.iter().map(|it| (it, patterns(it))).collect();
+        Self { router, shelves }
     }
 
     /// Why the alarm is shelved, if it is.
@@ -36,31 +31,25 @@ impl<'a> Shelves<'a> {
             return Some("maintenance-mode".to_owned());
         }
         let definition = AlarmDefinition::of(&key.kind);
-        let takes = |(shelf, [node, router, text]): &&(&Shelf, [Option<Regex>; 3])| {
-            let marks = [
+        let (node_name, router_name) = (key.node.as_deref(), self.router.name.as_str());
+        let matches = |(shelf, [node, router, text]): &&(&Shelf, [Option<Regex>; 3])| {
+            let criteria = [
                 shelf.category.map(|it| it == definition.category),
                 shelf.severity.map(|it| it == definition.severity),
-                shelf
-                    .node
-                    .as_ref()
-                    .map(|it| Some(it.as_str()) == key.node.as_deref()),
+                shelf.node.as_ref().map(|it| Some(it.as_str()) == node_name),
                 shelf.router.as_ref().map(|it| *it == self.router.name),
                 node.as_ref()
-                    .map(|it| key.node.as_ref().is_some_and(|name| it.is_match(name))),
-                router
-                    .as_ref()
-                    .map(|it| it.is_match(self.router.name.as_str())),
+                    .map(|it| node_name.is_some_and(|name| it.is_match(name))),
+                router.as_ref().map(|it| it.is_match(router_name)),
                 text.as_ref().map(|it| it.is_match(message)),
             ];
-            let mut marks = marks.into_iter().flatten();
+            let mut criteria = criteria.into_iter().flatten();
             match shelf.match_type {
-                MatchType::All => marks.all(|holds| holds),
-                MatchType::Any => marks.any(|holds| holds),
+                MatchType::All => criteria.all(|holds| holds),
+                MatchType::Any => criteria.any(|holds| holds),
             }
         };
-        self.shelves
-            .iter()
-            .find(takes)
-            .map(|(shelf, _)| format!("shelf {}", shelf.name))
+        let (found, _) = self.shelves.iter().find(matches)?;
+        Some(format!("shelf {}", found.name))
     }
 }

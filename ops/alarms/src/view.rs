@@ -93,14 +93,11 @@ impl JournalView {
     fn apply_entry(&mut self, entry: &Entry) -> Option<Event> {
         let node = &entry.author.node;
         let event = |topic, severity, message: &str| Event::of(entry, topic, severity, message);
+        let severity = |key: &AlarmKey| AlarmDefinition::of(&key.kind).severity;
         let of_alarm = |change, key: &AlarmKey, alarm: &Alarm, message: &str| Event {
             raised: Some((alarm.raised_by.clone(), alarm.number)),
             alarm: Some((change, key.clone())),
-            ..event(
-                Topic::Alarm,
-                AlarmDefinition::of(&key.kind).severity,
-                message,
-            )
+            ..event(Topic::Alarm, severity(key), message)
         };
         match &entry.fact {
             EntryPayload::Noted(it) => Some(Event {
@@ -133,12 +130,8 @@ impl JournalView {
                 } else {
                     format!(" (node {holder} is unreachable)")
                 };
-                Some(of_alarm(
-                    "clear",
-                    key,
-                    &alarm,
-                    &format!("{}{why}", alarm.message),
-                ))
+                let message = format!("{}{why}", alarm.message);
+                Some(of_alarm("clear", key, &alarm, &message))
             }
             EntryPayload::Acknowledged { key, by, comment } => {
                 let alarm = self.alarms.get_mut(key)?;

@@ -26,14 +26,12 @@ impl JournalFile {
         journal.merge(lines().filter_map(|line| serde_json::from_slice::<Entry>(line).ok()));
         let is_whole = bytes.last().is_none_or(|last| *last == b'\n');
         let lines = is_whole.then(|| lines().count());
-        (
-            Self {
-                path,
-                written: journal.clone(),
-                lines,
-            },
-            journal,
-        )
+        let file = Self {
+            path,
+            written: journal.clone(),
+            lines,
+        };
+        (file, journal)
     }
 
     /// Appends the new entries of `journal` and syncs the file. Rewrites the file once it has grown to twice the

@@ -23,7 +23,6 @@ use tiles::TiledLayout;
 
 const MAGIC: [u8; 4] = *b"TMS1";
 const TILED_MAGIC: [u8; 4] = *b"TMS2";
-/// The length of a frame header, which precedes the frame's cells.
 const FRAME_HEADER_LEN: usize = 16;
 
 /// A segment file and its cached metadata.
@@ -53,24 +52,27 @@ impl Segment {
     /// roll-up interval.
     pub(crate) const MAX_WIDTH: usize = 4 * MAX_SERIES;
 
-    /// Creates a segment file that starts with the frame `first`.
+    fn new(path: PathBuf, tier: Tier, ids: Arc<[SeriesId]>) -> Self {
+        Self {
+            path,
+            tier,
+            ids,
+            times: Vec::new(),
+            tiles: None,
+            conversion: Conversion::From(0),
+        }
+    }
+
     pub(crate) fn create(directory: &Path, first: &Frame) -> io::Result<Self> {
         let header = header(MAGIC, &first.ids)?;
         let path = directory.join(format!("{:012}.seg", first.start));
         std::fs::create_dir_all(directory)?;
-        let mut segment = Self {
-            path,
-            tier: first.tier,
-            ids: Arc::clone(&first.ids),
-            times: Vec::new(),
-            tiles: None,
-            conversion: Conversion::From(0),
-        };
-        let made = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
-        if made.is_err() {
-            let _or_at_the_next_start = segment.delete();
+        let mut segment = Self::new(path, first.tier, Arc::clone(&first.ids));
+        let created = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
+        if created.is_err() {
+            let _retried_at_startup = segment.delete();
         }
-        made.map(|()| segment)
+        created.map(|()| segment)
     }
 
     /// Opens a segment and reads its frame times, up to the first frame that is invalid or starts before `earliest`.
@@ -90,20 +92,9 @@ impl Segment {
             .filter(|it| *it <= Self::MAX_WIDTH && [MAGIC, TILED_MAGIC].contains(&magic));
         let mut ids = vec![0; 8 * width.ok_or(io::ErrorKind::InvalidData)?];
         file.read_exact_at(&mut ids, 8)?;
-        let ids = ids
-            .as_chunks()
-            .0
-            .iter()
-            .map(|id| SeriesId(u64::from_le_bytes(*id)))
-            .collect();
-        let mut segment = Self {
-            path,
-            tier,
-            ids,
-            times: Vec::new(),
-            tiles: None,
-            conversion: Conversion::From(0),
-        };
+        let (ids, _) = ids.as_chunks();
+        let ids = ids.iter().map(|id| SeriesId(u64::from_le_bytes(*id)));
+        let mut segment = Self::new(path, tier, ids.collect());
         let length = file.metadata()?.len();
         if magic == TILED_MAGIC {
             segment.tiles = Some(TiledLayout::of_file(&segment, &file, length)?);
@@ -152,7 +143,7 @@ impl Segment {
             Ok(None) => self.tiles = Some(tiles),
             Err(_) => {
                 self.conversion = Conversion::Failed;
-                let _or_at_the_next_start = std::fs::remove_file(self.temporary_path());
+                let _retried_at_startup = std::fs::remove_file(self.temporary_path());
             }
         }
         true
@@ -171,7 +162,7 @@ impl Segment {
     }
 
     pub(crate) fn delete(&self) -> io::Result<()> {
-        let _seldom_there = std::fs::remove_file(self.temporary_path());
+        let _may_not_exist = std::fs::remove_file(self.temporary_path());
         match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -186,17 +177,11 @@ impl Segment {
     /// Reads the frames that start within `time`, skipping damaged or missing ones.
     pub(crate) fn frames(&self, time: Range<u64>) -> impl Iterator<Item = Frame> {
         let mut file = None;
-        let wanted = self
-            .times
-            .iter()
-            .enumerate()
-            .filter(move |(_, of)| time.contains(&of.start));
+        let all = self.times.iter().enumerate();
+        let wanted = all.filter(move |(_, of)| time.contains(&of.start));
         wanted.filter_map(move |(index, of)| {
-            let file = file
-                .get_or_insert_with(|| File::open(&self.path))
-                .as_ref()
-                .ok()?;
-            self.read(file, index, of).ok()
+            let file = file.get_or_insert_with(|| File::open(&self.path));
+            self.read(file.as_ref().ok()?, index, of).ok()
         })
     }
 
@@ -206,11 +191,8 @@ impl Segment {
         let mut wanted = all
             .filter(|(_, of)| of.end > time.start && of.start < time.end)
             .peekable();
-        let column = self
-            .ids
-            .binary_search(&id)
-            .ok()
-            .filter(|_| wanted.peek().is_some());
+        let column = self.ids.binary_search(&id).ok();
+        let column = column.filter(|_| wanted.peek().is_some());
         let Some((column, Ok(file))) = column.map(|column| (column, File::open(&self.path))) else {
             return Vec::new();
         };
@@ -245,12 +227,10 @@ impl Segment {
         };
         let mut written = [0; FRAME_HEADER_LEN];
         file.read_exact_at(&mut written, self.head_at(index))?;
+        let cells_at = self.offset(index) + to_u64(FRAME_HEADER_LEN);
         match self.tiles {
             Some(tiles) => tiles.read_frame(file, index, &mut frame.cells)?,
-            None => file.read_exact_at(
-                &mut frame.cells,
-                self.offset(index) + to_u64(FRAME_HEADER_LEN),
-            )?,
+            None => file.read_exact_at(&mut frame.cells, cells_at)?,
         }
         (frame_header(&frame) == written)
             .then_some(frame)
@@ -280,11 +260,8 @@ impl Segment {
 fn header(magic: [u8; 4], ids: &[SeriesId]) -> io::Result<Vec<u8>> {
     let width = u32::try_from(ids.len()).map_err(io::Error::other)?;
     let ids = ids.iter().flat_map(|id| id.0.to_le_bytes());
-    Ok(magic
-        .into_iter()
-        .chain(width.to_le_bytes())
-        .chain(ids)
-        .collect())
+    let fixed = magic.into_iter().chain(width.to_le_bytes());
+    Ok(fixed.chain(ids).collect())
 }
 
 /// Encodes a frame's header. Its checksum detects torn writes, not tampering.
@@ -297,12 +274,8 @@ fn frame_header(frame: &Frame) -> Vec<u8> {
         .chain(rest.iter().map(|byte| u64::from(*byte)))
         .fold(mix(frame.start, frame.step.into()), mix);
     let [_, _, _, _, check @ ..] = sum.to_le_bytes();
-    [
-        frame.start.to_le_bytes().as_slice(),
-        &frame.step.to_le_bytes(),
-        &check,
-    ]
-    .concat()
+    let (start, step) = (frame.start.to_le_bytes(), frame.step.to_le_bytes());
+    [start.as_slice(), &step, &check].concat()
 }
 
 fn to_u64(count: usize) -> u64 {

@@ -61,13 +61,10 @@ impl Store {
         let names = std::fs::read(&names_file).ok();
         let names: Option<Vec<Series>> =
             names.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let names = names.into_iter().flatten().map(|it| (it.id(), it));
         Self {
             names_file,
-            names: names
-                .into_iter()
-                .flatten()
-                .map(|it| (it.id(), it))
-                .collect(),
+            names: names.collect(),
             tier_segments: Tier::ALL
                 .map(|tier| TierSegments::open(directory.join(tier.as_str()), tier)),
         }
@@ -97,11 +94,8 @@ impl Store {
                     .frames(time.clone())
                     .for_each(|frame| roll_up.add(&frame));
                 let mut buckets = roll_up.finish();
-                buckets.retain(|id, _| {
-                    self.names
-                        .get(id)
-                        .is_some_and(|it| tier_of(it) >= coarser.tier)
-                });
+                let is_kept = |it: &Series| tier_of(it) >= coarser.tier;
+                buckets.retain(|id, _| self.names.get(id).is_some_and(is_kept));
                 while buckets.len() > Segment::MAX_WIDTH {
                     buckets.pop_last();
                 }
@@ -117,20 +111,13 @@ impl Store {
     pub fn expire(&mut self, now: u64, tiers: &[Retention]) {
         let [.., long] = &mut self.tier_segments;
         long.convert_step();
-        let mut is_less = false;
-        for (tier, shelf) in Tier::ALL.into_iter().zip(&mut self.tier_segments) {
-            let kept = tiers.iter().find(|kept| kept.tier == tier);
-            is_less |= shelf.delete_until(
-                kept.map_or(u64::MAX, |it| now.saturating_sub(it.duration.as_secs())),
-            );
+        let mut has_deleted = false;
+        for (tier, stored) in Tier::ALL.into_iter().zip(&mut self.tier_segments) {
+            has_deleted |= stored.delete_until(expired_until(tier, tiers, now));
         }
-        if is_less {
-            let mut lists: Vec<_> = self
-                .tier_segments
-                .iter()
-                .flat_map(|it| &it.segments)
-                .map(|it| &it.ids)
-                .collect();
+        if has_deleted {
+            let segments = self.tier_segments.iter().flat_map(|it| &it.segments);
+            let mut lists: Vec<_> = segments.map(|it| &it.ids).collect();
             lists.dedup();
             self.names
                 .retain(|id, _| lists.iter().any(|ids| ids.binary_search(id).is_ok()));
@@ -166,14 +153,7 @@ impl Store {
 
     /// Describes what this replica holds, so that the source sends only newer frames.
     pub fn replica_position(&self, now: u64, tiers: &[Retention]) -> ReplicaPosition {
-        let after = |tier| {
-            let kept = tiers.iter().find(|kept| kept.tier == tier);
-            kept.map_or(u64::MAX, |it| {
-                self.segments_of(tier)
-                    .end()
-                    .max(now.saturating_sub(it.duration.as_secs()))
-            })
-        };
+        let after = |tier| expired_until(tier, tiers, now).max(self.segments_of(tier).end());
         ReplicaPosition {
             after: Tier::ALL.map(after),
             names: self.names_sum(),
@@ -183,11 +163,8 @@ impl Store {
     /// Collects the frames that a replica lacks, oldest first, up to about `max_bytes`.
     pub fn export_batch(&self, wanted: ReplicaPosition, max_bytes: usize) -> FrameBatch {
         let (mut batch, mut bytes) = (FrameBatch::default(), 0);
-        let lacking = self
-            .tier_segments
-            .iter()
-            .zip(wanted.after)
-            .flat_map(|(shelf, after)| shelf.frames(after..u64::MAX));
+        let tiers = self.tier_segments.iter().zip(wanted.after);
+        let lacking = tiers.flat_map(|(stored, after)| stored.frames(after..u64::MAX));
         for frame in lacking {
             if bytes >= max_bytes {
                 batch.is_partial = true;
@@ -197,15 +174,9 @@ impl Store {
             batch.frames.push(frame);
         }
         if wanted.names != self.names_sum() {
-            let ids: BTreeSet<_> = batch
-                .frames
-                .iter()
-                .flat_map(|frame| frame.ids.iter())
-                .collect();
-            batch.series = ids
-                .into_iter()
-                .filter_map(|id| self.names.get(id).cloned())
-                .collect();
+            let ids: BTreeSet<_> = batch.frames.iter().flat_map(|it| it.ids.iter()).collect();
+            let series = ids.into_iter().filter_map(|id| self.names.get(id));
+            batch.series = series.cloned().collect();
         }
         batch
     }
@@ -224,16 +195,10 @@ impl Store {
 
     /// The first interval that the `coarser` tier lacks and for which the `finer` tier has data.
     fn next_interval(&self, finer: Tier, coarser: Retention) -> Option<Range<u64>> {
-        let (done, step) = (
-            self.segments_of(coarser.tier).end(),
-            coarser.interval.as_secs().max(1),
-        );
-        let first = self
-            .segments_of(finer)
-            .times()
-            .rev()
-            .take_while(|time| time.start >= done)
-            .last()?;
+        let done = self.segments_of(coarser.tier).end();
+        let step = coarser.interval.as_secs().max(1);
+        let times = self.segments_of(finer).times().rev();
+        let first = times.take_while(|time| time.start >= done).last()?;
         let start = first.start - first.start % step;
         // After a change of the interval the first one is shorter.
         Some(start.max(done)..start + step)
@@ -242,7 +207,7 @@ impl Store {
     fn append(&mut self, frame: &Frame, tiers: &[Retention]) -> io::Result<()> {
         let mut kept = tiers.iter().zip(&mut self.tier_segments);
         let found = kept.find(|(retention, _)| retention.tier == frame.tier);
-        found.map_or(Ok(()), |(retention, shelf)| shelf.append(frame, *retention))
+        found.map_or(Ok(()), |(retention, it)| it.append(frame, *retention))
     }
 
     /// Saves the names of new series. This must precede any frame that refers to them.
@@ -272,4 +237,10 @@ impl Store {
             Tier::Long => long,
         }
     }
+}
+
+/// The time up to which the data of `tier` has expired; `u64::MAX` if the tier is not kept.
+fn expired_until(tier: Tier, tiers: &[Retention], now: u64) -> u64 {
+    let kept = tiers.iter().find(|kept| kept.tier == tier);
+    kept.map_or(u64::MAX, |it| now.saturating_sub(it.duration.as_secs()))
 }

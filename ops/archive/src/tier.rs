@@ -1,6 +1,6 @@
 //! Manages the segment files of one retention tier.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,37 +24,30 @@ pub(crate) struct TierSegments {
 impl TierSegments {
     /// Loads the segments in `directory`, and deletes empty, damaged and temporary files.
     pub(crate) fn open(directory: PathBuf, tier: Tier) -> Self {
-        let files = std::fs::read_dir(&directory)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|it| it.path());
+        let entries = std::fs::read_dir(&directory).into_iter().flatten();
+        let files = entries.flatten().map(|it| it.path());
         let ends_in = |path: &PathBuf, end: &str| path.extension().is_some_and(|it| it == end);
         let (mut paths, others): (Vec<_>, Vec<_>) = files.partition(|path| ends_in(path, "seg"));
-        for half_made in others.iter().filter(|path| ends_in(path, "new")) {
-            drop(std::fs::remove_file(half_made));
+        for temporary in others.iter().filter(|path| ends_in(path, "new")) {
+            drop(std::fs::remove_file(temporary));
         }
         paths.sort();
-        let mut shelf = Self {
+        let mut stored = Self {
             directory,
             segments: Vec::new(),
         };
         let mut paths = paths.into_iter().peekable();
         while let Some(path) = paths.next() {
-            let is_damaged = |kind| {
-                matches!(
-                    kind,
-                    io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
-                )
-            };
-            match Segment::open(path.clone(), tier, shelf.end(), paths.peek().is_none()) {
-                Ok(segment) if !segment.times.is_empty() => shelf.push(segment),
+            let is_damaged =
+                |kind| matches!(kind, ErrorKind::InvalidData | ErrorKind::UnexpectedEof);
+            match Segment::open(path.clone(), tier, stored.end(), paths.peek().is_none()) {
+                Ok(segment) if !segment.times.is_empty() => stored.push(segment),
                 // It may be readable at the next start.
                 Err(error) if !is_damaged(error.kind()) => {}
                 Ok(_) | Err(_) => drop(std::fs::remove_file(path)),
             }
         }
-        shelf
+        stored
     }
 
     /// The end time of the tier's last frame; 0 if it has none.
@@ -75,21 +68,18 @@ impl TierSegments {
     /// Adds a frame that begins at [`TierSegments::end`] or later.
     pub(crate) fn append(&mut self, frame: &Frame, retention: Retention) -> io::Result<()> {
         if let Some(newest) = self.segments.last_mut() {
-            let age = newest
-                .times
-                .first()
-                .map_or(0, |first| frame.start - first.start);
+            let age = newest.times.first().map_or(0, |it| frame.start - it.start);
             let is_young = age < retention.duration.as_secs() / SEGMENTS_PER_TIER;
             if is_young && newest.is_open() && newest.ids == frame.ids {
                 match newest.append(frame) {
                     // The file was deleted externally, so continue in a new segment.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    Err(error) if error.kind() == ErrorKind::NotFound => {
                         self.segments.pop();
                     }
                     done => return done,
                 }
             } else if newest.is_open() {
-                let _or_a_gap_after_a_power_cut = newest.truncate_and_sync();
+                let _best_effort = newest.truncate_and_sync();
             }
         }
         let segment = Segment::create(&self.directory, frame)?;
@@ -108,12 +98,8 @@ impl TierSegments {
 
     /// Runs one step of converting the complete segments to the tiled format.
     pub(crate) fn convert_step(&mut self) {
-        let _or_all_are = self
-            .segments
-            .iter_mut()
-            .rev()
-            .skip(1)
-            .any(Segment::convert_some);
+        let mut complete = self.segments.iter_mut().rev().skip(1);
+        let _had_work = complete.any(Segment::convert_some);
     }
 
     fn push(&mut self, mut segment: Segment) {

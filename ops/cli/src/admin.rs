@@ -1,6 +1,5 @@
 //! `tandem create-admin`: commits an administrator and the API's addresses, and prints the web page's URLs.
 
-use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,7 +15,7 @@ use crate::args::DEFAULT_SOCKET;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::password;
-use crate::show::{Page, print};
+use crate::show::{Page, finish};
 
 const ROLE: &str = "administrator";
 const CAPABILITIES: [&str; 2] = ["config-write", "provisioning"];
@@ -63,17 +62,14 @@ fn node_address(text: &str) -> Result<(String, IpAddr), &'static str> {
 
 /// Runs `tandem create-admin`.
 pub async fn run_create_admin(args: AdminArgs) -> ExitCode {
-    match Box::pin(create(&args)).await.and_then(|page| print(&page)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(args.json),
-    }
+    finish(Box::pin(create(&args)).await, args.json)
 }
 
 async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     let client = Client::connect(&args.socket, None).await?;
     let base = client.call(ShowConfigCommittedRequest {}).await?;
     let unreadable =
-        || cannot("cannot read the node's configuration: use the same build as the node");
+        || Failure::command("cannot read the node's configuration: use the same build as the node");
     let candidate = config::parse(&base.text).map_err(|_| unreadable())?;
     let valid =
         config::load(&config::secrets::fill_placeholders(&base.text)).map_err(|_| unreadable())?;
@@ -102,7 +98,7 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     let reply =
         reply.map_err(|it| it.for_mutating_call(&args.socket, "tandem show config history"))?;
     if reply.outcome != "committed" {
-        return Err(cannot(
+        return Err(Failure::command(
             "another commit came first, and nothing was changed: run the command again",
         ));
     }
@@ -136,10 +132,8 @@ impl Plan {
                 continue;
             }
             for device in &node.device_interfaces {
-                let named = device
-                    .network_interfaces
-                    .iter()
-                    .filter(|it| it.name.as_str() == name);
+                let interfaces = device.network_interfaces.iter();
+                let named = interfaces.filter(|it| it.name.as_str() == name);
                 for address in named.flat_map(|it| &it.addresses) {
                     let policy = format!(
                         "{at} device-interface {} network-interface {name} host-service web access-policy",
@@ -153,7 +147,7 @@ impl Plan {
             }
         }
         if self.addresses.is_empty() {
-            return Err(cannot(format!(
+            return Err(Failure::command(format!(
                 "router {} has no network-interface {} with a static address: see 'tandem show interfaces'",
                 router.name,
                 quote(name)
@@ -164,18 +158,13 @@ impl Plan {
 
     fn listen(&mut self, router: &Router, given: &[(String, IpAddr)]) -> Result<(), Failure> {
         if let Some((name, _)) = given.iter().find(|(name, _)| router.node(name).is_none()) {
-            return Err(cannot(format!(
-                "router {} has no node {}",
-                router.name,
-                quote(name)
-            )));
+            let why = format!("router {} has no node {}", router.name, quote(name));
+            return Err(Failure::command(why));
         }
         for node in &router.nodes {
             let named = given.iter().rfind(|(name, _)| name == node.name.as_str());
-            let address = named
-                .map(|(_, ip)| *ip)
-                .or(node.api_address)
-                .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+            let address = named.map(|(_, ip)| *ip).or(node.api_address);
+            let address = address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
             self.edits.push(format!(
                 "authority router {} node {} api-address {address}",
                 router.name, node.name
@@ -194,7 +183,7 @@ impl Plan {
             .all(|needed| granted.iter().any(|it| it == needed))
             && self.candidate.keys(&role, &RESOURCE).is_empty();
         if self.candidate.has(&role) && !is_full {
-            return Err(cannot(format!(
+            return Err(Failure::command(format!(
                 "role {ROLE} exists with restricted rights: rename it, or add the user in the shell"
             )));
         }
@@ -217,10 +206,8 @@ impl Plan {
         } else {
             return Ok(None);
         };
-        self.edits.push(format!(
-            "{user} password-hash {}",
-            password::hash(&password)?
-        ));
+        let hash = password::hash(&password)?;
+        self.edits.push(format!("{user} password-hash {hash}"));
         Ok((!args.ask_password).then_some(password))
     }
 
@@ -228,18 +215,10 @@ impl Plan {
     fn urls(&self, port: u16) -> Vec<String> {
         let is_local = self.addresses.iter().all(IpAddr::is_loopback);
         let mut urls = Vec::new();
-        for &ip in self
-            .addresses
-            .iter()
-            .filter(|ip| is_local || !ip.is_loopback())
-        {
-            let url = format!(
-                "https://{}/",
-                SocketAddr::new(ip, port)
-                    .to_string()
-                    .trim_end_matches(":443")
-            );
-            if !urls.contains(&url) {
+        for &ip in &self.addresses {
+            let authority = SocketAddr::new(ip, port).to_string();
+            let url = format!("https://{}/", authority.trim_end_matches(":443"));
+            if (is_local || !ip.is_loopback()) && !urls.contains(&url) {
                 urls.push(url);
             }
         }
@@ -249,12 +228,6 @@ impl Plan {
 
 /// Parses a path below `authority`.
 fn path(words: &str) -> Result<Path, Failure> {
-    Ok(Edit::read(&format!("authority {words}"))
-        .map_err(cannot)?
-        .path()
-        .clone())
-}
-
-fn cannot(why: impl Display) -> Failure {
-    Failure::CommandFailed(why.to_string())
+    let edit = Edit::read(&format!("authority {words}")).map_err(Failure::command)?;
+    Ok(edit.path().clone())
 }

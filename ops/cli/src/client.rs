@@ -18,6 +18,7 @@ use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 use types::access::Credentials;
 
+use crate::args::RequestOptions;
 use crate::failure::Failure;
 
 /// Timeout for connecting and for the `Operator` service's queries. The server's internal timeouts are shorter.
@@ -86,7 +87,10 @@ impl<'a> Client<'a> {
         Ok(Self { socket, channel })
     }
 
-    /// Sends `request` and waits for its reply.
+    pub(crate) async fn open(options: &'a RequestOptions) -> Result<Self, Failure> {
+        Self::connect(&options.socket, options.node.as_deref()).await
+    }
+
     pub(crate) async fn call<C: Call>(&self, request: C) -> Result<C::Reply, Failure> {
         let is_query = C::SPEC.service == "Operator" && !C::SPEC.get.is_empty();
         let timeout = if is_query { TIMEOUT } else { CONSENSUS_TIMEOUT };
@@ -102,10 +106,8 @@ impl<'a> Client<'a> {
         let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
         let ready = client.ready().await;
         ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-        let (request, path) = (
-            Request::new(request.into()),
-            PathAndQuery::from_static(path),
-        );
+        let request = Request::new(request.into());
+        let path = PathAndQuery::from_static(path);
         Ok(client.unary(request, path, RawCodec).await?.into_inner())
     }
 }
@@ -113,9 +115,9 @@ impl<'a> Client<'a> {
 async fn with_timeout<T>(
     socket: &Path,
     waited: Duration,
-    waiting: impl Future<Output = T>,
+    work: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    tokio::time::timeout(waited, waiting)
+    tokio::time::timeout(waited, work)
         .await
         .map_err(|_| Failure::TimedOut {
             path: socket.to_owned(),

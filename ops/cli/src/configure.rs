@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use config::secrets::fill_placeholders;
 use config::{Problem, Problems};
 use proto::ops::{
     CommitConfigReply, CommitConfigRequest, CompareConfigReply, CompareConfigRequest,
@@ -16,50 +17,28 @@ use crate::client::Client;
 use crate::failure::{EXIT_COMMAND, EXIT_STALE, Failure};
 use crate::regular_file::read_configuration;
 use crate::render::millis;
-use crate::show::{Page, print};
+use crate::show::{CommandResult, Page, finish};
 use crate::stopwatch::with_progress;
 use crate::validate;
 use crate::view::{View, ViewOptions, access_changes};
 
-/// Output and exit status of a `configure` command.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct CommandResult {
-    /// The process's exit status.
-    pub exit: u8,
-    /// The text for standard output and standard error.
-    pub page: Page,
-}
-
 /// Runs `tandem configure …`, prints the result and returns the exit status.
 pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
-    let done = configure(&command).await.and_then(|committed| {
-        print(&committed.page)?;
-        Ok(ExitCode::from(committed.exit))
-    });
-    done.unwrap_or_else(|failure| failure.report(command.options().json))
+    finish(configure(&command).await, command.options().json)
 }
 
 /// Executes a `configure` command and returns its output.
 pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Failure> {
     let options = command.options();
-    let client = Client::connect(&options.socket, options.node.as_deref());
+    let client = Client::open(options);
     let page = match command {
         ConfigureCommand::Commit(args) => return Box::pin(commit_file(args)).await,
         ConfigureCommand::Rollback { back, how } => {
-            let reply = send_commit(
-                CommitConfigRequest {
-                    rollback: Some(*back),
-                    ..base_request(how)
-                },
-                how,
-            )
-            .await?;
-            let mut done = commit_output(
-                &reply,
-                "the rollback",
-                how,
-                "Check `tandem show config history` for the new rollback number",
-            )?;
+            let mut request = base_request(how);
+            request.rollback = Some(*back);
+            let reply = send_commit(request, how).await?;
+            let stale_hint = "Check `tandem show config history` for the new rollback number";
+            let mut done = commit_output(&reply, "the rollback", how, stale_hint)?;
             if !options.json {
                 done.page.err += &other_warnings(&reply, &[]);
             }
@@ -79,15 +58,12 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             };
             let reply = client.await?.call(request).await?;
             let access = Box::pin(access_between(&reply, options)).await;
-            with_access(
-                Page::from_reply(&reply, options.json)?,
-                access,
-                options.json,
-            )?
+            let page = Page::from_reply(&reply, options.json)?;
+            with_access(page, access, options.json)?
         }
         ConfigureCommand::Schema(_) => Page::from(format!("{:#}\n", config::json::schema())),
     };
-    Ok(CommandResult { exit: 0, page })
+    Ok(page.into())
 }
 
 /// The access difference between the revisions of `compared`, from a preview of the new one.
@@ -98,7 +74,7 @@ async fn access_between(
     if compared.old == 0 || compared.changes.is_empty() {
         return Ok(Vec::new());
     }
-    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let client = Client::open(options).await?;
     let newest = client.call(ShowConfigCommittedRequest {}).await?;
     let mut request = PreviewConfigRequest {
         base: Some(compared.old),
@@ -107,11 +83,8 @@ async fn access_between(
     if newest.revision == compared.new {
         request.text = Some(newest.text);
     } else {
-        let lines = compared
-            .changes
-            .iter()
-            .map(|it| config::secrets::fill_placeholders(&it.line));
-        request.edits = lines.map(|it| it.trim_end().to_owned()).collect();
+        let edit = |line: &str| fill_placeholders(line).trim_end().to_owned();
+        request.edits = compared.changes.iter().map(|it| edit(&it.line)).collect();
     }
     preview_access(request, options).await
 }
@@ -124,14 +97,11 @@ pub(crate) async fn preview_access(
     request.text = request
         .text
         .map(|it| config::storable(it, ClusterVersion::NEWEST));
-    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let client = Client::open(options).await?;
     let reply = client.call(request).await?;
     let error = reply.problems.iter().find(|it| it.severity == "error");
     match error.filter(|_| reply.access.is_empty()) {
-        Some(it) => Err(Failure::CommandFailed(format!(
-            "{}: {}",
-            it.path, it.reason
-        ))),
+        Some(it) => Err(Failure::command(format!("{}: {}", it.path, it.reason))),
         None => Ok(reply.access),
     }
 }
@@ -157,14 +127,10 @@ pub(crate) fn with_access(
 /// The node's warnings that the client's own validation has not found, one on each line.
 pub(crate) fn other_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
     // Compare without source positions: the node's copy of the text has different line numbers.
-    let without_position = |it: &Problem| {
-        Problem {
-            at: None,
-            ..it.clone()
-        }
-        .to_string()
-    };
-    let known: Vec<_> = known.iter().map(without_position).collect();
+    let known = known.iter().cloned();
+    let known: Vec<_> = known
+        .map(|it| Problem { at: None, ..it }.to_string())
+        .collect();
     let warnings = reply.warnings.iter();
     let warnings = warnings.filter(|it| !known.iter().any(|known| it.ends_with(known)));
     warnings.flat_map(|it| [it, "\n"]).collect()
@@ -175,18 +141,13 @@ const OUTCOME_STALE: &str = "stale";
 
 async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandResult, Failure> {
     let text = read_configuration(file)?;
-    let (valid, problems) = config::examine(&config::secrets::fill_placeholders(&text));
+    let (valid, problems) = config::examine(&fill_placeholders(&text));
     if valid.is_none() {
         return validation_failure_output(file, &problems, how.options.json);
     }
-    let reply = send_commit(
-        CommitConfigRequest {
-            text,
-            ..base_request(how)
-        },
-        how,
-    )
-    .await?;
+    let mut request = base_request(how);
+    request.text = text;
+    let reply = send_commit(request, how).await?;
     let stale_hint = format!(
         "Merge the later commits (`tandem show config`), then commit with --base {}",
         reply.revision
@@ -226,13 +187,13 @@ pub(crate) async fn send_commit(
 ) -> Result<CommitConfigReply, Failure> {
     request.text = config::storable(request.text, ClusterVersion::NEWEST);
     if request.text.len() > MAX_CONFIGURATION_BYTES {
-        return Err(Failure::CommandFailed(format!(
+        return Err(Failure::command(format!(
             "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",
             request.text.len()
         )));
     }
     let socket = &how.options.socket;
-    let client = Client::connect(socket, how.options.node.as_deref()).await?;
+    let client = Client::open(&how.options).await?;
     let asked = client.call(request);
     let reply = with_progress(Box::pin(asked), "Validating and committing …").await;
     reply.map_err(|failure| {
@@ -252,10 +213,7 @@ pub(crate) fn commit_output(
     stale_hint: &str,
 ) -> Result<CommandResult, Failure> {
     if reply.outcome != OUTCOME_STALE {
-        return Ok(CommandResult {
-            exit: 0,
-            page: Page::from_reply(reply, how.options.json)?,
-        });
+        return Ok(Page::from_reply(reply, how.options.json)?.into());
     }
     let what = format!(
         "{what} is not committed, and nothing was changed: its base revision is {}, but the cluster \
@@ -265,10 +223,8 @@ pub(crate) fn commit_output(
     let page = if how.options.json {
         json_error_page(&what, EXIT_STALE, serde_json::to_value(reply)?)
     } else {
-        Page {
-            out: String::new(),
-            err: format!("tandem: {what}\n{}", reply.body(ViewOptions::ALL_ROWS)),
-        }
+        let body = reply.body(ViewOptions::ALL_ROWS);
+        Page::stderr(format!("tandem: {what}\n{body}"))
     };
     Ok(CommandResult {
         exit: EXIT_STALE,
@@ -287,19 +243,11 @@ pub(crate) fn validation_failure_output(
         name.display()
     );
     let page = if json {
-        json_error_page(
-            &what,
-            EXIT_COMMAND,
-            serde_json::to_value(validate::json_report(name, false, problems))?,
-        )
+        let report = validate::json_report(name, false, problems);
+        json_error_page(&what, EXIT_COMMAND, serde_json::to_value(report)?)
     } else {
-        Page {
-            out: String::new(),
-            err: format!(
-                "{}\ntandem: {what}\n",
-                validate::text_report(name, false, problems)
-            ),
-        }
+        let report = validate::text_report(name, false, problems);
+        Page::stderr(format!("{report}\ntandem: {what}\n"))
     };
     Ok(CommandResult {
         exit: EXIT_COMMAND,

@@ -8,9 +8,8 @@ use std::process::ExitCode;
 
 use crate::args::{DiagnosticCommand, SaveCommand};
 use crate::client::Client;
-use crate::configure::CommandResult;
 use crate::failure::Failure;
-use crate::show::print;
+use crate::show::{CommandResult, finish};
 
 /// Where a command's output goes.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -24,11 +23,7 @@ pub(crate) enum Output {
 /// Runs a diagnostic command and prints its result.
 pub async fn run_diagnostic(command: DiagnosticCommand) -> ExitCode {
     let done = Box::pin(diagnose(&command, Output::Stream)).await;
-    let exit = done.and_then(|done| print(&done.page).map(|()| done.exit));
-    exit.map_or_else(
-        |failure| failure.report(command.options().json),
-        ExitCode::from,
-    )
+    finish(done, command.options().json)
 }
 
 pub(crate) async fn diagnose(
@@ -36,17 +31,12 @@ pub(crate) async fn diagnose(
     output: Output,
 ) -> Result<CommandResult, Failure> {
     let options = command.options();
-    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let client = Client::open(options).await?;
     match command {
         DiagnosticCommand::Capture(args) => Ok(capture::run(&client, args, output).await?.into()),
         DiagnosticCommand::Ping(args) => {
-            ping::run(
-                &client,
-                &args.echo,
-                ping::Sender::Router(&args.path),
-                output,
-            )
-            .await
+            let sender = ping::Sender::Router(&args.path);
+            ping::run(&client, &args.echo, sender, output).await
         }
         DiagnosticCommand::ServicePing(args) => {
             ping::run(&client, &args.echo, ping::Sender::Host(args), output).await

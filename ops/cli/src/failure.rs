@@ -1,5 +1,6 @@
 //! CLI errors and their exit codes. Each message names the object, the cause and the next step.
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use config::text_file::ReadError;
 use serde_json::json;
+use tonic::Code;
 
 use crate::render::printable;
 
@@ -160,6 +162,19 @@ fn is_non_socket_file(path: &Path) -> bool {
 }
 
 impl Failure {
+    pub(crate) fn command(why: impl Display) -> Self {
+        Self::CommandFailed(why.to_string())
+    }
+
+    pub(crate) fn unreadable(file: &Path, cause: ReadError) -> Self {
+        let path = file.to_owned();
+        Self::Unreadable { path, cause }
+    }
+
+    pub(crate) fn unwritable(file: &Path, error: &io::Error) -> Self {
+        Self::command(format!("cannot write {}: {error}", file.display()))
+    }
+
     /// Classifies an error from connecting to the socket at `path`.
     pub(crate) fn from_connect_error(path: &Path, cause: io::Error) -> Self {
         let path = path.to_owned();
@@ -181,35 +196,24 @@ impl Failure {
     /// Classifies the status of a failed call to the node at `path`. A status has a source only if the local transport
     /// generated it.
     pub(crate) fn from_status(path: &Path, status: &tonic::Status) -> Self {
-        match std::error::Error::source(status) {
-            Some(source) => Self::connection_lost(path, source),
-            None if status.code() == tonic::Code::Unknown => Self::OutcomeUnknown {
-                path: path.to_owned(),
-                reason: status.message().to_owned(),
-                look: "tandem show ha",
-            },
-            None if status.code() == tonic::Code::Aborted => Self::NeedsForce {
-                path: path.to_owned(),
-                reason: status.message().to_owned(),
-            },
-            None if status.code() == tonic::Code::PermissionDenied => Self::Forbidden {
-                reason: status.message().to_owned(),
-            },
-            None if is_refusal(status.code()) => Self::Refused {
-                path: path.to_owned(),
-                reason: status.message().to_owned(),
-            },
-            None if status.code() == tonic::Code::Unimplemented && status.message().is_empty() => {
-                Self::NodeError {
-                    path: path.to_owned(),
-                    reason: "it runs an older build without this command; ask an upgraded node"
-                        .to_owned(),
-                }
-            }
-            None => Self::NodeError {
-                path: path.to_owned(),
-                reason: status.message().to_owned(),
-            },
+        if let Some(source) = std::error::Error::source(status) {
+            return Self::connection_lost(path, source);
+        }
+        let (path, reason, code) = (path.to_owned(), status.message().to_owned(), status.code());
+        if code == Code::Unknown {
+            let look = "tandem show ha";
+            Self::OutcomeUnknown { path, reason, look }
+        } else if code == Code::Aborted {
+            Self::NeedsForce { path, reason }
+        } else if code == Code::PermissionDenied {
+            Self::Forbidden { reason }
+        } else if matches!(code, Code::FailedPrecondition | Code::InvalidArgument) {
+            Self::Refused { path, reason }
+        } else if code == Code::Unimplemented && reason.is_empty() {
+            let reason = "it runs an older build without this command; ask an upgraded node".into();
+            Self::NodeError { path, reason }
+        } else {
+            Self::NodeError { path, reason }
         }
     }
 
@@ -245,7 +249,6 @@ impl Failure {
         }
     }
 
-    /// The error for a broken connection to `path`.
     pub(crate) fn connection_lost(path: &Path, error: &dyn std::error::Error) -> Self {
         Self::ConnectionLost {
             path: path.to_owned(),
@@ -311,12 +314,6 @@ fn root_cause(error: &dyn std::error::Error) -> String {
         innermost = source;
     }
     innermost.to_string()
-}
-
-/// Whether the gRPC status `code` means that the node rejected the request, as opposed to failing to execute it.
-fn is_refusal(code: tonic::Code) -> bool {
-    use tonic::Code;
-    matches!(code, Code::FailedPrecondition | Code::InvalidArgument)
 }
 
 #[cfg(test)]

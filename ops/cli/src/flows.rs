@@ -7,27 +7,24 @@ use proto::ops::{DeleteSessionsRequest, TraceRequest};
 
 use crate::args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 use crate::client::Client;
-use crate::configure::CommandResult;
 use crate::failure::{EXIT_PARTIAL, Failure};
 use crate::regular_file::read_configuration;
-use crate::show::{Page, exit_status, print};
+use crate::show::{CommandResult, Page, finish};
 
 /// Runs `tandem trace`.
 pub async fn run_trace(args: TraceArgs) -> ExitCode {
-    exit_status(
-        trace(&args, None).await.and_then(|page| print(&page)),
-        args.options.json,
-    )
+    finish(trace(&args, None).await, args.options.json)
 }
 
 /// Asks the node and returns what to print. `draft` is the shell's candidate.
 pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Failure> {
     if args.candidate && draft.is_none() {
-        return Err(Failure::CommandFailed(
-            "only the shell has a candidate; use --config FILE or --edit LINE".to_owned(),
+        return Err(Failure::command(
+            "only the shell has a candidate; use --config FILE or --edit LINE",
         ));
     }
     let port = |it: SocketAddr| Some(it.port()).filter(|port| *port != 0);
+    let file = args.config.as_deref().map(read_configuration).transpose()?;
     let request = TraceRequest {
         source: args.source.ip().to_string(),
         destination: args.destination.ip().to_string(),
@@ -35,15 +32,10 @@ pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Fail
         port: args.port.or(port(args.destination)).map(u32::from),
         source_port: port(args.source).map(u32::from),
         interface: args.interface.clone(),
-        candidate: args
-            .config
-            .as_deref()
-            .map(read_configuration)
-            .transpose()?
-            .or(draft),
+        candidate: file.or(draft),
         edits: args.edit.clone(),
     };
-    let client = Client::connect(&args.options.socket, args.options.node.as_deref()).await?;
+    let client = Client::open(&args.options).await?;
     let reply = client.call(request).await?;
     Page::from_reply(&reply, args.options.json)
 }
@@ -51,10 +43,7 @@ pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Fail
 /// Runs `tandem delete`.
 pub async fn run_delete(command: DeleteCommand) -> ExitCode {
     let DeleteCommand::Sessions(args) = command;
-    let done = delete_sessions(&args)
-        .await
-        .and_then(|it| print(&it.page).map(|()| it.exit));
-    done.map_or_else(|failure| failure.report(args.options.json), ExitCode::from)
+    finish(delete_sessions(&args).await, args.options.json)
 }
 
 pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<CommandResult, Failure> {
@@ -68,16 +57,12 @@ pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Command
         all: args.force,
     };
     let socket = &args.options.socket;
-    let client = Client::connect(socket, args.options.node.as_deref()).await?;
+    let client = Client::open(&args.options).await?;
     let reply = client.call(request).await;
     let reply =
         reply.map_err(|failure| failure.for_mutating_call(socket, "tandem show sessions"))?;
     Ok(CommandResult {
-        exit: if reply.warning.is_some() {
-            EXIT_PARTIAL
-        } else {
-            0
-        },
+        exit: reply.warning.as_ref().map_or(0, |_| EXIT_PARTIAL),
         page: Page::from_reply(&reply, args.options.json)?,
     })
 }

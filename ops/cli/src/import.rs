@@ -45,18 +45,14 @@ pub fn run_import(args: &ImportArgs) -> ExitCode {
 }
 
 fn convert(args: &ImportArgs) -> Result<(), Failure> {
-    let text = read_regular_file(&args.file, types::MAX_CONFIGURATION_BYTES).map_err(|cause| {
-        Failure::Unreadable {
-            path: args.file.clone(),
-            cause,
-        }
-    })?;
+    let text = read_regular_file(&args.file, types::MAX_CONFIGURATION_BYTES)
+        .map_err(|cause| Failure::unreadable(&args.file, cause))?;
     let result = match args.format {
         Format::Ssr => import::ssr(&text),
         Format::Keepalived => import::keepalived(&text),
     };
     let import = result.map_err(|error| {
-        Failure::CommandFailed(format!("cannot import {}: {error}", args.file.display()))
+        Failure::command(format!("cannot import {}: {error}", args.file.display()))
     })?;
     if args.json {
         let note = |it: &Note| {
@@ -70,11 +66,8 @@ fn convert(args: &ImportArgs) -> Result<(), Failure> {
         };
         let notes: Vec<_> = import.notes.iter().map(note).collect();
         let object = json!({ "configuration": import.configuration, "valid": import.is_valid(), "notes": notes });
-        return Ok(writeln!(
-            io::stdout(),
-            "{}",
-            printable(&object.to_string())
-        )?);
+        writeln!(io::stdout(), "{}", printable(&object.to_string()))?;
+        return Ok(());
     }
     io::stdout().write_all(printable(&import.configuration).as_bytes())?;
     let mut err = io::stderr().lock();

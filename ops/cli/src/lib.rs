@@ -33,28 +33,18 @@ mod view;
 
 pub use admin::{AdminArgs, run_create_admin};
 pub use args::{
-    AlarmsArgs, AlarmsRequest, CommitOptions, Detail, DeviceInterfaceArgs, EventsArgs, MetricsView,
-    Since, StatsArgs, StatsRequest, SystemArgs,
+    AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CandidateArgs, CaptureArgs, ClearArpArgs,
+    ClearBgpArgs, ClearCommand, ClusterCommand, ClusterRequest, CommitArgs, CommitOptions,
+    ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs, Detail, DeviceInterfaceArgs,
+    DiagnosticCommand, DropsArgs, Event, EventsArgs, ExplainArgs, FibArgs, FibView,
+    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, Kind, MachineArgs,
+    MaintenanceArgs, MembersOptions, MetricsView, OspfView, PingArgs, RemoveArgs, ReplaceArgs,
+    RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest, RoutingView,
+    Rows, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since, StatsArgs, StatsRequest,
+    SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl, UpgradeCommand,
+    ValidateArgs, WhatIf,
 };
-pub use args::{
-    BgpView, ClearBgpArgs, ClearCommand, FibArgs, FibView, OspfView, RibArgs, RibPart,
-    RoutingRequest, RoutingView,
-};
-pub use args::{
-    BundleArgs, CaptureArgs, ClearArpArgs, DiagnosticCommand, PingArgs, SaveCommand,
-    ServicePingArgs, TracerouteArgs,
-};
-pub use args::{
-    CandidateArgs, ClusterRequest, CommitArgs, ConfigArgs, ConfigureCommand, DropsArgs, Event,
-    ExplainArgs, ForceQuorumArgs, HaArgs, HaRequest, HaView, MaintenanceArgs, RequestCommand,
-    RequestOptions, Rows, SessionsArgs, ShowOptions, SwitchoverArgs, ValidateArgs, WhatIf,
-};
-pub use args::{
-    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
-    ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
-};
-pub use args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
-pub use configure::{CommandResult, configure, run_configure};
+pub use configure::{configure, run_configure};
 pub use diagnostics::run_diagnostic;
 pub use failure::{
     EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
@@ -68,6 +58,6 @@ pub use render::date_line;
 pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
-pub use show::{Page, ShowCommand, run_show, show};
+pub use show::{CommandResult, Page, ShowCommand, run_show, show};
 pub use top::{TopArgs, run_top, top_once};
 pub use validate::{BootstrapCheck, PolicyReview, ValidationResult, run_validate, validate};

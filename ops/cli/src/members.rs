@@ -11,7 +11,7 @@ use proto::ops::{
 use crate::args::{MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{Page, exit_status, print};
+use crate::show::{Page, finish};
 use crate::view::View;
 
 /// A membership request to a running node.
@@ -51,8 +51,7 @@ impl MembersAction {
 
 /// Runs a `tandem cluster` command, prints the result and returns the exit status.
 pub async fn run_members(action: MembersAction) -> ExitCode {
-    let done = members(&action).await.and_then(|page| print(&page));
-    exit_status(done, action.options().json)
+    finish(members(&action).await, action.options().json)
 }
 
 /// Sends the membership request to the node and returns the output.

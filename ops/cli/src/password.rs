@@ -21,18 +21,17 @@ pub(crate) fn read_new(
     candidate: &Candidate,
     ask: fn(&str) -> std::io::Result<String>,
 ) -> Result<String, Failure> {
-    let ask = |prompt| ask(prompt).map_err(|error| Failure::CommandFailed(error.to_string()));
+    let ask = |prompt| ask(prompt).map_err(Failure::command);
     let (password, shortest) = (ask("New password: ")?, minimum_length(candidate));
     if password.chars().count() < shortest {
-        return Err(Failure::CommandFailed(format!(
+        return Err(Failure::command(format!(
             "the password must have at least {shortest} characters"
         )));
     }
     // Scripts repeat it too, so that a command on the next line cannot become the password.
     if ask("Retype password: ")? != password {
-        return Err(Failure::CommandFailed(
-            "passwords do not match; in a script, put the password on each of the next two lines"
-                .to_owned(),
+        return Err(Failure::command(
+            "passwords do not match; in a script, put the password on each of the next two lines",
         ));
     }
     Ok(password)
@@ -40,5 +39,5 @@ pub(crate) fn read_new(
 
 pub(crate) fn hash(password: &str) -> Result<String, Failure> {
     access::hash_password(password, &rand::random())
-        .ok_or_else(|| Failure::CommandFailed("the password is too long".to_owned()))
+        .ok_or_else(|| Failure::command("the password is too long"))
 }

@@ -2,7 +2,7 @@
 //! reach EOF, so a wrong path could otherwise hang node startup or a CLI command.
 
 use std::fs::{self, File, FileType};
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt as _};
 use std::path::Path;
 
 use config::text_file::{ReadError, read_text};
@@ -50,15 +50,12 @@ fn describe_file_type(kind: FileType) -> &'static str {
 
 /// Reads the configuration in `file`, and converts a JSON file to the text syntax.
 pub(crate) fn read_configuration(file: &Path) -> Result<String, Failure> {
-    let text = configuration_text(file).map_err(|cause| Failure::Unreadable {
-        path: file.to_owned(),
-        cause,
-    })?;
+    let text = configuration_text(file).map_err(|cause| Failure::unreadable(file, cause))?;
     if !is_json(file) {
         return Ok(text);
     }
     let cannot = |why: String| {
-        Failure::CommandFailed(format!(
+        Failure::command(format!(
             "{} is not a valid configuration: {why}; see 'tandem configure schema'",
             file.display()
         ))
@@ -71,4 +68,11 @@ pub(crate) fn read_configuration(file: &Path) -> Result<String, Failure> {
 pub(crate) fn is_json(file: &Path) -> bool {
     file.extension()
         .is_some_and(|extension| extension.eq_ignore_ascii_case("json"))
+}
+
+/// Creates or truncates a file. A new file is readable only by its owner.
+pub(crate) fn create_private(file: &Path) -> std::io::Result<File> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options.open(file)
 }

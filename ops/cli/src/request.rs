@@ -18,7 +18,8 @@ use crate::args::{
 };
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{Page, exit_status, print};
+use crate::render::millis;
+use crate::show::{Page, finish};
 use crate::view::View;
 
 /// Delay before the progress message of a drill is printed. A node that rejects the drill replies sooner.
@@ -26,8 +27,7 @@ const DRILL_PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs `tandem request …`, prints the result and returns the exit status.
 pub async fn run_request(command: RequestCommand) -> ExitCode {
-    let done = request(&command).await.and_then(|page| print(&page));
-    exit_status(done, command.options().json)
+    finish(request(&command).await, command.options().json)
 }
 
 /// Sends the request to the node and returns the output.
@@ -59,7 +59,7 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
                 }
             }
         }
-        RequestCommand::Cluster(ClusterRequest::Survive(args)) => {
+        RequestCommand::Cluster(ClusterRequest::ForceQuorum(args)) => {
             send(command, SurviveClusterRequest { force: args.force }).await
         }
         RequestCommand::Routing(RoutingRequest::ClearArp(args)) => {
@@ -79,7 +79,7 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         RequestCommand::Routing(RoutingRequest::Restart(_)) => {
             send(command, RestartRoutingRequest {}).await
         }
-        RequestCommand::Cluster(ClusterRequest::Thaw(_)) => {
+        RequestCommand::Cluster(ClusterRequest::Unfreeze(_)) => {
             send(command, ThawClusterRequest {}).await
         }
         RequestCommand::Cluster(ClusterRequest::DropCandidate(args)) => {
@@ -91,7 +91,7 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
 
 async fn send(command: &RequestCommand, request: impl Call<Reply: View>) -> Result<Page, Failure> {
     let options = command.options();
-    let client = Client::connect(&options.socket, options.node.as_deref()).await?;
+    let client = Client::open(options).await?;
     let reply = client.call(request).await;
     let check = verification_command(command);
     let reply = reply.map_err(|failure| failure.for_mutating_call(&options.socket, check))?;
@@ -101,7 +101,7 @@ async fn send(command: &RequestCommand, request: impl Call<Reply: View>) -> Resu
 fn maintenance(args: &MaintenanceArgs) -> MaintenanceRequest {
     MaintenanceRequest {
         end: args.end,
-        time_ms: u64::try_from(args.time.0.as_millis()).unwrap_or(u64::MAX),
+        time_ms: millis(args.time.0),
         why: args.why.clone(),
         force: args.force,
     }

@@ -43,33 +43,26 @@ pub fn run_setup(args: &SetupArgs) -> ExitCode {
 fn setup(args: &SetupArgs) -> Result<(), Failure> {
     let file = Some(args.output.as_path()).filter(|it| *it != Path::new("-"));
     if let Some(file) = file.filter(|it| it.exists()) {
-        return Err(Failure::CommandFailed(format!(
+        return Err(Failure::command(format!(
             "{} exists; remove it, or choose another file with --output",
             file.display()
         )));
     }
-    let site = args
-        .answers
-        .clone()
-        .complete(&mut io::stdin().lock(), &mut io::stderr())?;
+    let answers = args.answers.clone();
+    let site = answers.complete(&mut io::stdin().lock(), &mut io::stderr())?;
     let text = site.configuration()?;
     if let Some(file) = file {
         file.parent()
             .map_or(Ok(()), std::fs::create_dir_all)
             .and_then(|()| File::create_new(file))
             .and_then(|mut it| it.write_all(text.as_bytes()))
-            .map_err(|error| {
-                Failure::CommandFailed(format!("cannot write {}: {error}", file.display()))
-            })?;
+            .map_err(|error| Failure::unwritable(file, &error))?;
     }
     let name = file.map(Path::to_string_lossy);
     let next = next_steps(name.as_deref().unwrap_or("site.conf"), site.ha_addresses);
     if args.json {
-        writeln!(
-            io::stdout(),
-            "{}",
-            json!({ "file": name, "configuration": text, "next_steps": next })
-        )?;
+        let object = json!({ "file": name, "configuration": text, "next_steps": next });
+        writeln!(io::stdout(), "{object}")?;
     } else if let Some(name) = name {
         let Pair(a, b) = site.node_addresses;
         write!(

@@ -31,9 +31,8 @@ use types::access::Credentials;
 
 use crate::args::DEFAULT_SOCKET;
 use crate::client::{self, Client};
-use crate::configure::CommandResult;
 use crate::failure::Failure;
-use crate::show::{Page, print};
+use crate::show::{CommandResult, Page, print};
 use draft::Draft;
 use line::Line;
 pub(crate) use terminal::RawModeGuard;
@@ -97,12 +96,6 @@ impl From<Failure> for LineError {
     }
 }
 
-impl From<Page> for CommandResult {
-    fn from(page: Page) -> Self {
-        Self { exit: 0, page }
-    }
-}
-
 /// The result of executing one shell line.
 type Outcome = Result<CommandResult, LineError>;
 
@@ -116,7 +109,7 @@ fn success_message(text: impl Into<String>) -> Outcome {
 }
 
 fn command_error(why: impl std::fmt::Display) -> LineError {
-    Failure::CommandFailed(why.to_string()).into()
+    Failure::command(why).into()
 }
 
 /// Runs `lines` or, if there are none, the commands on standard input, and returns the exit status.
@@ -166,11 +159,8 @@ impl Shell {
     pub fn prompt(&self) -> String {
         let star = if self.is_modified() { "*" } else { "" };
         let block = self.context.last().map(|path| {
-            let keys = path
-                .steps()
-                .last()
-                .into_iter()
-                .flat_map(|step| step.branch.keys.iter().zip(&step.keys));
+            let step = path.steps().last().into_iter();
+            let keys = step.flat_map(|step| step.branch.keys.iter().zip(&step.keys));
             let keys: String = keys
                 .flat_map(|(key, value)| ["[", key.name, "=", value, "]"])
                 .collect();
@@ -195,17 +185,14 @@ impl Shell {
             Err(LineError::Word(PathError { word, reason })) => {
                 usage_error_at(text, line.column(word), &reason)
             }
-            Err(LineError::Failure(failure)) => CommandResult {
-                exit: failure.status(),
-                page: Page {
-                    out: if line.wants_json() {
-                        format!("{}\n", failure.to_json())
-                    } else {
-                        String::new()
-                    },
-                    err: format!("error: {failure}\n"),
-                },
-            },
+            Err(LineError::Failure(failure)) => {
+                let mut page = Page::stderr(format!("error: {failure}\n"));
+                if line.wants_json() {
+                    page.out = format!("{}\n", failure.to_json());
+                }
+                let exit = failure.status();
+                CommandResult { exit, page }
+            }
         }
     }
 
@@ -229,10 +216,7 @@ impl Shell {
             if done.exit != 0 || self.should_exit {
                 return Ok(done.exit);
             }
-            if let Some(pause) = Line::parse(&line)
-                .ok()
-                .and_then(|line| line.repeat_interval())
-            {
+            if let Some(pause) = Line::parse(&line).unwrap_or_default().repeat_interval() {
                 terminal::repeat(self, &line, pause).await?;
             }
         }
@@ -254,16 +238,13 @@ impl Shell {
 /// Formats a usage error that repeats the line with a caret at `column`. A line that may contain a secret is not
 /// repeated.
 fn usage_error_at(text: &str, column: usize, reason: &str) -> CommandResult {
-    let place = if config::secrets::may_contain_secret(text) {
+    let marked = if config::secrets::may_contain_secret(text) {
         String::new()
     } else {
         format!("  {text}\n  {:>1$}\n", "^", column.min(4_096))
     };
     CommandResult {
         exit: EXIT_USAGE,
-        page: Page {
-            out: String::new(),
-            err: format!("{place}error: {reason}\n"),
-        },
+        page: Page::stderr(format!("{marked}error: {reason}\n")),
     }
 }

@@ -38,17 +38,33 @@ impl From<String> for Page {
     }
 }
 
+/// Output and exit status of a command.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct CommandResult {
+    /// The process's exit status.
+    pub exit: u8,
+    /// The text for standard output and standard error.
+    pub page: Page,
+}
+
+impl From<Page> for CommandResult {
+    fn from(page: Page) -> Self {
+        Self { exit: 0, page }
+    }
+}
+
 impl Page {
+    pub(crate) const fn stderr(err: String) -> Self {
+        let out = String::new();
+        Self { out, err }
+    }
+
     /// Formats a complete `reply`, as JSON or as text with a heading.
     pub(crate) fn from_reply(reply: &impl View, json: bool) -> Result<Self, Failure> {
         Ok(Self::from(if json {
             serde_json::to_string(reply)? + "\n"
         } else {
-            format!(
-                "{}\n{}",
-                heading(reply.stamp()),
-                reply.body(ViewOptions::ALL_ROWS)
-            )
+            heading(reply.stamp()) + "\n" + &reply.body(ViewOptions::ALL_ROWS)
         }))
     }
 }
@@ -60,28 +76,27 @@ pub(crate) const ALL_NODES: &str = "all";
 pub async fn run_show(command: ShowCommand) -> ExitCode {
     let json = command.options().json;
     if let Some(seconds) = command.options().watch {
-        return exit_status(
-            watch(&command, Duration::from_secs(u64::from(seconds))).await,
-            json,
-        );
+        let pause = Duration::from_secs(u64::from(seconds));
+        return exit_status(watch(&command, pause).await, json);
     }
-    let shown = show_with_status(&command)
-        .await
-        .and_then(|(page, exit)| print(&page).map(|()| exit));
-    shown.map_or_else(|failure| failure.report(json), ExitCode::from)
+    finish(show_with_status(&command).await, json)
+}
+
+/// Prints a command's output or its error, and returns the exit status.
+pub(crate) fn finish(done: Result<impl Into<CommandResult>, Failure>, json: bool) -> ExitCode {
+    let done = done.map(Into::<CommandResult>::into);
+    let exit = done.and_then(|done| print(&done.page).map(|()| done.exit));
+    exit.map_or_else(|failure| failure.report(json), ExitCode::from)
 }
 
 /// Converts a command's result to its exit status, and prints the error if there is one.
 pub(crate) fn exit_status(done: Result<(), Failure>, json: bool) -> ExitCode {
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(json),
-    }
+    done.map_or_else(|failure| failure.report(json), |()| ExitCode::SUCCESS)
 }
 
 /// Runs the `show` query once and returns its output.
 pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
-    show_with_status(command).await.map(|(page, _)| page)
+    show_with_status(command).await.map(|done| done.page)
 }
 
 /// Like `show`, but also returns the exit status, which is `EXIT_PARTIAL` if the peer does not reply to `--node all`.
@@ -89,11 +104,11 @@ pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
     clippy::wildcard_enum_match_arm,
     reason = "every other view is of one node"
 )]
-pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<(Page, u8), Failure> {
+pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<CommandResult, Failure> {
     let options = command.options();
     let is_about_both = match command {
         ShowCommand::Stats(args) if args.words.is_empty() => {
-            return Ok((catalog(options.json).into(), 0));
+            return Ok(Page::from(catalog(options.json)).into());
         }
         // This node stores the peer's metric history too, which matters most when the peer is down.
         ShowCommand::Stats(args) => args.since.is_some(),
@@ -101,7 +116,7 @@ pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<(Page, u8)
     };
     let node = options.node.as_deref().filter(|_| !is_about_both);
     if node != Some(ALL_NODES) {
-        return Ok((show_for_node(command, node).await?, 0));
+        return Ok(show_for_node(command, node).await?.into());
     }
     let (mut page, mut exit) = (show_for_node(command, None).await?, 0);
     let client = Client::connect(&options.socket, None).await?;
@@ -113,17 +128,13 @@ pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<(Page, u8)
                 page.err += &other.err;
             }
             Err(failure) => {
-                (page.err, exit) = (
-                    format!(
-                        "{}tandem: no reply from node {}: {failure}\n",
-                        page.err, peer.name
-                    ),
-                    EXIT_PARTIAL,
-                );
+                let error = format!("tandem: no reply from node {}: {failure}\n", peer.name);
+                page.err += &error;
+                exit = EXIT_PARTIAL;
             }
         }
     }
-    Ok((page, exit))
+    Ok(CommandResult { exit, page })
 }
 
 async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<Page, Failure> {
@@ -169,10 +180,8 @@ impl Query<'_> {
         };
         let top = heading(reply.stamp());
         let body = reply.body(view_options);
-        let end = format!(
-            "Completed in {:.2} seconds\n",
-            self.stopwatch.elapsed().as_secs_f64()
-        );
+        let seconds = self.stopwatch.elapsed().as_secs_f64();
+        let end = format!("Completed in {seconds:.2} seconds\n");
         Ok(if V::LOADABLE {
             Page {
                 out: body,

@@ -23,7 +23,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::printable;
 use crate::shell::RawModeGuard;
-use crate::show::{Page, exit_status, print};
+use crate::show::{Page, exit_status, finish};
 
 /// Timeout for sampling the peer. It is short so that the screen keeps updating while the peer fails.
 const PEER_TIMEOUT: Duration = Duration::from_millis(800);
@@ -83,10 +83,7 @@ pub async fn run_top(args: TopArgs) -> ExitCode {
             .ok()
             .filter(|_| io::stdout().is_terminal())
             .unwrap_or((80, 24));
-        return exit_status(
-            top_once(&args, size).await.and_then(|page| print(&page)),
-            args.json,
-        );
+        return finish(top_once(&args, size).await, args.json);
     }
     exit_status(run_interactive(&args).await, false)
 }
@@ -112,20 +109,16 @@ async fn run_interactive(args: &TopArgs) -> Result<(), Failure> {
             (false, true) => "STALE: the node does not answer".to_owned(),
             (false, false) => format!("every {interval} s"),
         };
-        Screen::show(&frame::draw(
-            &now,
-            before.as_ref(),
-            terminal::size()?,
-            &format!("{state}   q quit  p pause  + - interval"),
-        ))?;
+        let footer = format!("{state}   q quit  p pause  + - interval");
+        let size = terminal::size()?;
+        Screen::show(&frame::draw(&now, before.as_ref(), size, &footer))?;
         if !event::poll(Duration::from_secs(interval))? {
             if !is_paused {
                 let next = take_sample(args).await;
                 is_stale = next.is_err();
-                before = next
-                    .map(|next| std::mem::replace(&mut now, next))
-                    .ok()
-                    .or(before);
+                if let Ok(next) = next {
+                    before = Some(std::mem::replace(&mut now, next));
+                }
             }
         } else if let Event::Key(key) = event::read()? {
             match key.code {

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::args::ValidateArgs;
 use crate::failure::{EXIT_COMMAND, Failure};
 use crate::regular_file::{configuration_text, read_configuration, read_regular_file};
-use crate::show::{Page, print};
+use crate::show::{CommandResult, Page, finish};
 use crate::view::access_changes;
 
 /// Maximum number of problems listed in text output.
@@ -38,15 +38,11 @@ pub fn run_validate(
     inspect: BootstrapCheck,
     review: PolicyReview,
 ) -> ExitCode {
-    let printed = validate(args, inspect, review).and_then(|verdict| {
-        print(&verdict.page)?;
-        Ok(if verdict.valid {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::from(EXIT_COMMAND)
-        })
+    let done = validate(args, inspect, review).map(|verdict| CommandResult {
+        exit: if verdict.valid { 0 } else { EXIT_COMMAND },
+        page: verdict.page,
     });
-    printed.unwrap_or_else(|failure| failure.report(args.json))
+    finish(done, args.json)
 }
 
 /// Validates the file and returns the report.
@@ -63,7 +59,7 @@ pub fn validate(
         None if is_bootstrap => (check_bootstrap(file, inspect)?, None),
         Some(_) if is_bootstrap => {
             let reason = "--against compares two configurations, and a node.toml is not one";
-            return Err(Failure::CommandFailed(reason.to_owned()));
+            return Err(Failure::command(reason));
         }
         against => {
             let old = against.as_deref().map(old_configuration).transpose()?;
@@ -85,21 +81,13 @@ pub fn validate(
         };
         text_report(file, valid, &problems) + &access
     };
-    Ok(ValidationResult {
-        valid,
-        page: Page {
-            out,
-            err: String::new(),
-        },
-    })
+    let page = Page::from(out);
+    Ok(ValidationResult { valid, page })
 }
 
 fn check_bootstrap(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Failure> {
-    let text =
-        read_regular_file(file, MAX_BOOTSTRAP_BYTES).map_err(|cause| Failure::Unreadable {
-            path: file.to_owned(),
-            cause,
-        })?;
+    let text = read_regular_file(file, MAX_BOOTSTRAP_BYTES)
+        .map_err(|cause| Failure::unreadable(file, cause))?;
     let directory = file.parent().unwrap_or(Path::new(""));
     Ok(Problems::from(match config::bootstrap::read(&text) {
         Ok(bootstrap) => {
@@ -111,12 +99,10 @@ fn check_bootstrap(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Fai
 }
 
 fn old_configuration(file: &Path) -> Result<Valid, Failure> {
-    config::check(&config::secrets::fill_placeholders(&read_configuration(
-        file,
-    )?))
-    .map_err(|_| {
+    let text = read_configuration(file)?;
+    config::check(&config::secrets::fill_placeholders(&text)).map_err(|_| {
         let file = file.display();
-        Failure::CommandFailed(format!(
+        Failure::command(format!(
             "cannot compare with {file}, which is not valid: see `tandem validate {file}`"
         ))
     })
@@ -165,11 +151,8 @@ fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
         Ok((Some(valid), _)) => bootstrap.check_against(&valid),
         Ok((None, problems)) => {
             let next = format!("see them with `tandem validate {}`", file.display());
-            vec![problem(
-                Severity::Error,
-                format!("it is not valid: {}", pluralize(problems.errors(), "error")),
-                next,
-            )]
+            let reason = format!("it is not valid: {}", pluralize(problems.errors(), "error"));
+            vec![problem(Severity::Error, reason, next)]
         }
         // A cluster that has a configuration already does not need the file.
         Err(error) => vec![problem(
@@ -193,11 +176,8 @@ pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> Stri
         .collect();
     let verdict = if valid { "is valid" } else { "is not valid" };
     let separator = if counts.is_empty() { "" } else { ": " };
-    let mut text = format!(
-        "{} {verdict}{separator}{}\n",
-        file.display(),
-        counts.join(", ")
-    );
+    let counts = counts.join(", ");
+    let mut text = format!("{} {verdict}{separator}{counts}\n", file.display());
     let shown = problems.listed().iter().take(MAX_SHOWN_PROBLEMS);
     for (number, problem) in (1..).zip(shown) {
         write_problem(&mut text, number, problem);

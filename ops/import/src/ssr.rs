@@ -29,16 +29,11 @@ pub fn ssr(text: &str) -> Result<Import, ImportError> {
     }
     if authority.child("name").is_none() {
         authority.set("name", "imported");
-        report.note(
-            NoteKind::Changed,
-            &authority,
-            "it has no name, and is now called 'imported'",
-        );
+        let message = "it has no name, and is now called 'imported'";
+        report.note(NoteKind::Changed, &authority, message);
     }
     let conductors = authority.take_if("router", |it| {
-        it.all("node role")
-            .iter()
-            .any(|role| role.arg() == "conductor")
+        it.args_at("node role").any(|role| role == "conductor")
     });
     report.dropped(&conductors, "Tandem needs no conductor");
     let mut policies = route_policy::Policies::take(&mut authority);

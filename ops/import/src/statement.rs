@@ -62,24 +62,27 @@ impl Statement {
         self.child(name).map(Self::arg)
     }
 
+    pub(crate) fn is_disabled(&self) -> bool {
+        self.value("enabled") == Some("false")
+    }
+
+    /// The first argument of each descendant at `path`.
+    pub(crate) fn args_at(&self, path: &str) -> impl Iterator<Item = &str> {
+        self.all(path).into_iter().map(Self::arg)
+    }
+
     /// All descendants at `path`, a list of keywords separated by spaces.
     pub(crate) fn all(&self, path: &str) -> Vec<&Self> {
         path.split(' ').fold(vec![self], |level, name| {
-            level
-                .into_iter()
-                .flat_map(|it| &it.body)
-                .filter(|it| it.name == name)
-                .collect()
+            let children = level.into_iter().flat_map(|it| &it.body);
+            children.filter(|it| it.name == name).collect()
         })
     }
 
     pub(crate) fn all_mut(&mut self, path: &str) -> Vec<&mut Self> {
         path.split(' ').fold(vec![self], |level, name| {
-            level
-                .into_iter()
-                .flat_map(|it| &mut it.body)
-                .filter(|it| it.name == name)
-                .collect()
+            let children = level.into_iter().flat_map(|it| &mut it.body);
+            children.filter(|it| it.name == name).collect()
         })
     }
 
@@ -129,11 +132,8 @@ impl Statement {
         reason = "the index comes from the same list"
     )]
     pub(crate) fn enter(&mut self, name: &str, keys: &[&str]) -> &mut Self {
-        match self
-            .body
-            .iter()
-            .position(|it| it.name == name && it.args == keys)
-        {
+        let is_match = |it: &Self| it.name == name && it.args == keys;
+        match self.body.iter().position(is_match) {
             Some(index) => &mut self.body[index],
             None => self.add(name, keys),
         }

@@ -79,9 +79,8 @@ impl Frame {
         let (&[a, b, c, d, e, f], rest) = cell.split_first_chunk()?;
         let last = f64::from_le_bytes([0, 0, a, b, c, d, e, f]);
         let float = |at: usize| {
-            Some(f64::from(f32::from_le_bytes(
-                *rest.get(at..)?.first_chunk()?,
-            )))
+            let bytes = rest.get(at..)?.first_chunk()?;
+            Some(f64::from(f32::from_le_bytes(*bytes)))
         };
         if tier == Tier::Short {
             // For a gauge, the sample equals `last`, which is stored with more precision.
@@ -114,11 +113,8 @@ fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
     if tier != Tier::Short {
         cells.extend_from_slice(&to_f32_bytes(bucket.min));
         cells.extend_from_slice(&to_f32_bytes(bucket.max));
-        cells.extend_from_slice(
-            &u16::try_from(bucket.count)
-                .unwrap_or(u16::MAX)
-                .to_le_bytes(),
-        );
+        let count = u16::try_from(bucket.count).unwrap_or(u16::MAX);
+        cells.extend_from_slice(&count.to_le_bytes());
     }
 }
 
@@ -140,11 +136,8 @@ impl RollUp {
             self.ids = Arc::clone(&frame.ids);
             self.row = vec![None; frame.ids.len()];
         }
-        for (sum, cell) in self
-            .row
-            .iter_mut()
-            .zip(frame.cells.chunks_exact(cell_bytes(frame.tier)))
-        {
+        let cells = frame.cells.chunks_exact(cell_bytes(frame.tier));
+        for (sum, cell) in self.row.iter_mut().zip(cells) {
             if let Some(later) = Frame::read(frame.tier, cell) {
                 *sum = Some(sum.map_or(later, |sum| sum.merge(later)));
             }

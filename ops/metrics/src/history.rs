@@ -58,10 +58,7 @@ impl FromStr for Function {
 impl History {
     /// Merges all points into one bucket. Returns `None` if there are no points.
     pub fn merged(&self) -> Option<Bucket> {
-        self.0
-            .iter()
-            .map(|point| point.bucket)
-            .reduce(Bucket::merge)
+        self.0.iter().map(|it| it.bucket).reduce(Bucket::merge)
     }
 
     /// Evaluates `function` over all points. Returns `None` if there are no points.
@@ -92,11 +89,7 @@ impl History {
         let ends = [time.start]
             .into_iter()
             .chain(self.0.iter().map(|point| point.time.end));
-        let starts = self
-            .0
-            .iter()
-            .map(|point| point.time.start)
-            .chain([time.end]);
+        let starts = self.0.iter().map(|it| it.time.start).chain([time.end]);
         let is_gap = |gap: &Range<u64>| {
             let is_at_an_end = gap.start == time.start || gap.end == time.end;
             gap.end.saturating_sub(gap.start) > if is_at_an_end { slack } else { 0 }
@@ -111,11 +104,8 @@ impl History {
     /// and mean.
     #[must_use]
     pub fn downsampled(&self, time: Range<u64>, max_points: u32) -> Self {
-        let width = time
-            .end
-            .saturating_sub(time.start)
-            .div_ceil(max_points.max(1).into())
-            .max(1);
+        let span = time.end.saturating_sub(time.start);
+        let width = span.div_ceil(max_points.max(1).into()).max(1);
         let share = |point: &Point| {
             (point.time.start.saturating_sub(time.start) / width)
                 .min(max_points.saturating_sub(1).into())
@@ -125,11 +115,8 @@ impl History {
             bucket: one.bucket.merge(later.bucket),
         };
         let shares = self.0.chunk_by(|one, next| share(one) == share(next));
-        Self(
-            shares
-                .filter_map(|points| points.iter().cloned().reduce(join))
-                .collect(),
-        )
+        let points = shares.filter_map(|points| points.iter().cloned().reduce(join));
+        Self(points.collect())
     }
 }
 

@@ -32,13 +32,11 @@ impl Sampler {
     pub fn sample(&mut self, now: u64, step: u32, readings: &[Reading]) -> Frame {
         let seconds =
             u32::try_from(now.saturating_sub(self.before_at)).map_or(f64::INFINITY, f64::from);
-        let known = readings
-            .iter()
-            .filter(|it| it.value.is_finite())
-            .map(|reading| {
-                let id = reading.series.id();
-                (id, reading, self.before.get(&id).copied())
-            });
+        let finite = readings.iter().filter(|it| it.value.is_finite());
+        let known = finite.map(|reading| {
+            let id = reading.series.id();
+            (id, reading, self.before.get(&id).copied())
+        });
         // Existing series take precedence over new ones for the series budget.
         let (old, new): (Vec<_>, Vec<_>) = known.partition(|(_, _, before)| before.is_some());
         let (mut values, mut buckets) = (BTreeMap::new(), BTreeMap::new());
@@ -52,13 +50,8 @@ impl Sampler {
             let observed = match (reading.kind, before) {
                 (Kind::Gauge, _) => value,
                 // A counter that has decreased was reset to zero.
-                (Kind::Counter, Some(before)) if seconds > 0.0 => {
-                    (if value < before {
-                        value
-                    } else {
-                        value - before
-                    }) / seconds
-                }
+                (Kind::Counter, Some(before)) if seconds > 0.0 && value < before => value / seconds,
+                (Kind::Counter, Some(before)) if seconds > 0.0 => (value - before) / seconds,
                 (Kind::Counter, _) => continue,
             };
             buckets.insert(id, Bucket::of(observed, value));

@@ -44,17 +44,14 @@ impl Budget {
         !self.is_exceeded
     }
 
-    /// Charges for producing one message.
     pub(crate) const fn charge_message(&mut self, weight: usize) {
         self.spend(STEPS_PER_MESSAGE, weight);
     }
 
-    /// Charges for matching `rows` rows against a query.
     pub(crate) const fn charge_filtering(&mut self, rows: usize, weight: usize) {
         self.spend(rows, weight);
     }
 
-    /// Charges for putting `rows` rows into messages.
     pub(crate) const fn charge_rows(&mut self, rows: usize, weight: usize) {
         self.spend(rows * STEPS_PER_ROW, weight);
     }

@@ -87,9 +87,7 @@ impl ResendCache {
     }
 
     fn pop(&mut self) {
-        self.bytes -= self
-            .messages
-            .pop_front()
-            .map_or(0, |oldest| oldest.text.len());
+        let oldest = self.messages.pop_front();
+        self.bytes -= oldest.map_or(0, |it| it.text.len());
     }
 }

@@ -45,7 +45,6 @@ pub enum Channel {
     System,
 }
 
-/// The value type of a query field.
 #[derive(Clone, Copy)]
 enum FieldType {
     Text,
@@ -143,9 +142,8 @@ impl FieldType {
             value.as_str().is_some_and(|word| words.contains(&word))
         };
         let is_list = |of: &dyn Fn(&Value) -> bool| {
-            value
-                .as_array()
-                .is_some_and(|all| !all.is_empty() && all.iter().all(of))
+            let list = value.as_array();
+            list.is_some_and(|all| !all.is_empty() && all.iter().all(of))
         };
         let (is_good, wanted) = match self {
             Self::Text => (value.is_string(), "a string".to_owned()),
@@ -179,9 +177,7 @@ impl FieldType {
                 "a time such as 90s or 15m, and 1h at most".to_owned(),
             ),
             Self::Rank => (
-                value
-                    .as_u64()
-                    .is_some_and(|it| (1..=MAX_TOP_SESSIONS).contains(&it)),
+                matches!(value.as_u64(), Some(1..=MAX_TOP_SESSIONS)),
                 format!("1 to {MAX_TOP_SESSIONS}"),
             ),
             Self::Prefix => (
@@ -212,11 +208,9 @@ pub(crate) struct Topic {
 impl Topic {
     /// Parses and validates `entry`. `index` is its position in the request's list, for error messages.
     pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, RequestError> {
-        let channel = entry
-            .get("channel")
-            .and_then(|name| Channel::deserialize(name).ok());
-        let channel = channel
-            .ok_or_else(|| RequestError::BadSubscription(index, "unknown channel".to_owned()))?;
+        let name = entry.get("channel").unwrap_or(&Value::Null);
+        let channel = Channel::deserialize(name)
+            .map_err(|_| RequestError::BadSubscription(index, "unknown channel".to_owned()))?;
         let wrong = |why: String| RequestError::BadQuery(index, channel, why);
         let query = match entry.get("query") {
             None => Map::new(),
@@ -232,10 +226,9 @@ impl Topic {
         for (name, value) in &query {
             let Some((_, takes)) = channel.fields().iter().find(|(known, _)| known == name) else {
                 let known: Vec<_> = channel.fields().iter().map(|(known, _)| *known).collect();
-                return Err(wrong(format!(
-                    "unknown field {name}; valid fields: {}",
-                    known.join(", ")
-                )));
+                let known = known.join(", ");
+                let why = format!("unknown field {name}; valid fields: {known}");
+                return Err(wrong(why));
             };
             if let Some(wanted) = takes.type_mismatch(value) {
                 return Err(wrong(format!("{name} must be {wanted}")));
@@ -276,21 +269,15 @@ impl Topic {
         let is_usual = matches_default("table", json!("fib"))
             && matches_default("stream", json!(false))
             && is_unranked;
-        is_usual
-            && self
-                .query
-                .iter()
-                .all(|(name, wanted)| field_matches(name, wanted, data))
+        let mut filters = self.query.iter();
+        is_usual && filters.all(|(name, wanted)| field_matches(name, wanted, data))
     }
 }
 
 fn field_matches(name: &str, wanted: &Value, data: &Value) -> bool {
     let field = |name| data.get(name).unwrap_or(&Value::Null);
-    let mut listed = wanted
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
+    let listed = wanted.as_array().into_iter().flatten();
+    let mut listed = listed.filter_map(Value::as_str);
     match name {
         "severity_min" => severity(field("severity")) >= severity(wanted),
         "node" if wanted == "all" => true,

@@ -122,7 +122,7 @@ pub(crate) fn seq_prefix(seq: u64) -> String {
     format!(r#"{{"seq_id":{seq},"#)
 }
 
-/// Builds a JSON message from the envelope prefix `envelope_prefix` and the fields of the object `body`.
+/// Builds a JSON message from the envelope prefix `stamp` and the fields of the object `body`.
 pub(crate) fn message(stamp: &str, body: &Value) -> String {
     let body = body.to_string();
     [stamp, body.get(1..).unwrap_or_default()].concat()
@@ -130,18 +130,9 @@ pub(crate) fn message(stamp: &str, body: &Value) -> String {
 
 /// Builds the body of the response to the request `head`. It reports success unless `fields` override that.
 pub(crate) fn response(head: &RequestHeader, fields: Value) -> Value {
-    let id = head
-        .id
-        .as_ref()
-        .map(|id| json!({ "id": id }))
-        .unwrap_or_default();
-    merge_objects(
-        merge_objects(
-            json!({ "kind": "response", "type": head.kind, "success": true }),
-            id,
-        ),
-        fields,
-    )
+    let id = head.id.as_ref().map(|id| json!({ "id": id }));
+    let base = json!({ "kind": "response", "type": head.kind, "success": true });
+    merge_objects(merge_objects(base, id.unwrap_or_default()), fields)
 }
 
 /// Merges two JSON objects. Fields of `second` take precedence.

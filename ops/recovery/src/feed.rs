@@ -40,16 +40,11 @@ impl Cursor {
     }
 
     pub(crate) fn bookmark(&self, position: &Position) -> Bookmark {
-        let mut others: Vec<_> = self
-            .0
-            .iter()
-            .filter(|(epoch, _)| **epoch != position.epoch)
-            .collect();
+        let others = self.0.iter().filter(|(epoch, _)| **epoch != position.epoch);
+        let mut others: Vec<_> = others.collect();
         others.sort_by_key(|(_, offset)| core::cmp::Reverse(**offset));
-        let newest = others
-            .into_iter()
-            .take(MAX_BOOKMARK_STREAMS)
-            .map(|(epoch, offset)| (epoch.clone(), *offset));
+        let newest = others.into_iter().take(MAX_BOOKMARK_STREAMS);
+        let newest = newest.map(|(epoch, offset)| (epoch.clone(), *offset));
         Bookmark {
             position: position.clone(),
             beside: Some(Self(newest.collect())),
@@ -58,9 +53,8 @@ impl Cursor {
 
     /// The cursor that covers only the entries that both `self` and `other` have read.
     pub(crate) fn intersection(&self, other: &Self) -> Self {
-        let both = self
-            .0
-            .iter()
+        let streams = self.0.iter();
+        let both = streams
             .filter_map(|(epoch, offset)| Some((epoch.clone(), *offset.min(other.0.get(epoch)?))));
         Self(both.collect())
     }
@@ -76,10 +70,8 @@ impl Cursor {
 
     /// The cursor's approximate size in a replication batch, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        self.0
-            .keys()
-            .map(|epoch| epoch.len() + OFFSET_JSON_BYTES)
-            .sum()
+        let names = self.0.keys();
+        names.map(|epoch| epoch.len() + OFFSET_JSON_BYTES).sum()
     }
 
     /// Whether the entry at `offset` in the log stream `epoch` is still unread.
@@ -103,9 +95,7 @@ impl Bookmark {
     pub(crate) fn read(given: &Value) -> Option<Self> {
         let is_small = |Cursor(streams): &Cursor| {
             streams.len() <= MAX_BOOKMARK_STREAMS
-                && streams
-                    .keys()
-                    .all(|epoch| epoch.len() <= MAX_STREAM_NAME_BYTES)
+                && streams.keys().all(|it| it.len() <= MAX_STREAM_NAME_BYTES)
         };
         Self::deserialize(given)
             .ok()
@@ -166,10 +156,8 @@ impl RowDiff {
     /// The change as seen by a subscription with the filter `admits`. A modified row can enter or leave the filter, and
     /// is then reported as added or removed.
     pub(crate) fn filtered_change(&self, admits: impl Fn(&Row) -> bool) -> Option<Change> {
-        let visible = self
-            .0
-            .each_ref()
-            .map(|it| it.as_ref().filter(|row| admits(row)));
+        let versions = self.0.each_ref();
+        let visible = versions.map(|it| it.as_ref().filter(|row| admits(row)));
         let (kind, row, is_removal) = match visible {
             [None, None] => return None,
             [None, Some(new)] => (new.names.added, new, false),
@@ -211,11 +199,9 @@ impl Feeds {
     pub(crate) fn log(&mut self, entries: Vec<Entry>) {
         for entry in entries {
             if self.end.advance(&entry.position) {
-                let strand = self.streams.entry(entry.position.epoch.clone());
-                let number = self.evicted + self.log.len();
-                strand
-                    .or_default()
-                    .push_back((entry.position.offset, number));
+                let (epoch, offset) = (entry.position.epoch.clone(), entry.position.offset);
+                let offsets = self.streams.entry(epoch).or_default();
+                offsets.push_back((offset, self.evicted + self.log.len()));
             }
             self.log.push_back(entry);
         }
@@ -224,17 +210,17 @@ impl Feeds {
             self.front.advance(&entry.position);
         }
         self.evicted += too_many;
-        self.streams.retain(|_, strand| {
-            strand.drain(..strand.partition_point(|(_, number)| *number < self.evicted));
-            !strand.is_empty()
+        self.streams.retain(|_, offsets| {
+            offsets.drain(..offsets.partition_point(|(_, number)| *number < self.evicted));
+            !offsets.is_empty()
         });
     }
 
     /// The arrival index of the first entry that `cursor` has not read, or of the next entry to arrive. Uses binary
     /// search, because all sessions call this at once after a failover.
     pub(crate) fn first_unread(&self, cursor: &Cursor) -> usize {
-        let unread = self.streams.iter().filter_map(|(epoch, strand)| {
-            strand.get(strand.partition_point(|(offset, _)| !cursor.is_before(epoch, *offset)))
+        let unread = self.streams.iter().filter_map(|(epoch, offsets)| {
+            offsets.get(offsets.partition_point(|(offset, _)| !cursor.is_before(epoch, *offset)))
         });
         let first = unread.map(|(_, number)| *number).min();
         first.unwrap_or(self.evicted + self.log.len())
@@ -275,19 +261,15 @@ impl Feeds {
         let Position { epoch, offset } = &bookmark.position;
         // A bookmark issued by the peer may be ahead of the entries received here.
         let is_ahead = self.end.0.get(epoch).is_some_and(|newest| newest < offset);
-        let is_kept = self.streams.get(epoch).is_some_and(|strand| {
-            strand
-                .binary_search_by_key(offset, |(kept, _)| *kept)
-                .is_ok()
-        });
+        let offsets = self.streams.get(epoch);
+        let is_kept =
+            offsets.is_some_and(|it| it.binary_search_by_key(offset, |kept| kept.0).is_ok());
         if !is_ahead && !is_kept {
             return (self.end.clone(), false);
         }
         let mut read = bookmark.beside.clone().unwrap_or_default();
-        let is_whole = bookmark
-            .beside
-            .as_ref()
-            .is_some_and(|it| it.0.len() < MAX_BOOKMARK_STREAMS);
+        let beside = bookmark.beside.as_ref();
+        let is_whole = beside.is_some_and(|it| it.0.len() < MAX_BOOKMARK_STREAMS);
         read.advance(&bookmark.position);
         // Streams that did not fit in the bookmark had ended before those that did.
         let unnamed = if is_whole {
@@ -295,15 +277,10 @@ impl Feeds {
         } else {
             read.0.values().copied().min().unwrap_or(0)
         };
-        let cursor = self
-            .end
-            .0
-            .keys()
-            .map(|epoch| (epoch.clone(), read.0.get(epoch).copied().unwrap_or(unnamed)));
-        (
-            Cursor(cursor.chain(read.0.clone()).collect()),
-            bookmark.beside.is_some(),
-        )
+        let position =
+            |epoch: &String| (epoch.clone(), read.0.get(epoch).copied().unwrap_or(unnamed));
+        let cursor = self.end.0.keys().map(position).chain(read.0.clone());
+        (Cursor(cursor.collect()), beside.is_some())
     }
 
     /// Replaces a channel's table and returns the changed rows. Returns none if the channel had no table.

@@ -57,6 +57,7 @@ impl Topic {
         ids.dedup();
         let filters = self.query.get("filters").and_then(Value::as_object);
         let labels = filters.into_iter().flatten();
+        let node = self.query.get("node").and_then(text);
         let since = self.backfill().unwrap_or_default();
         let wanted = since.as_secs().div_ceil(self.interval_s());
         BackfillQuery {
@@ -64,11 +65,7 @@ impl Topic {
             labels: labels
                 .filter_map(|(name, it)| Some((name.clone(), text(it)?)))
                 .collect(),
-            node: self
-                .query
-                .get("node")
-                .and_then(text)
-                .filter(|it| it != "all"),
+            node: node.filter(|it| it != "all"),
             since,
             points: wanted.min(most),
             is_downsampled: wanted > most,

@@ -142,8 +142,8 @@ impl Hub {
             }
             Event::Configured(config) => self.configure(config),
             Event::Peer(peer) => self.set_peer_liveness(peer),
-            Event::PeerRequestReceived(number, letter) => self.handle_peer_request(number, letter),
-            Event::PeerReplyReceived(number, answer) => self.handle_peer_reply(number, answer),
+            Event::PeerRequestReceived(number, it) => self.handle_peer_request(number, it),
+            Event::PeerReplyReceived(number, it) => self.handle_peer_reply(number, it),
             Event::SwitchedOver(at) => self.schedule_redirects(at),
             Event::Shutdown => self.shut_down(),
             Event::Tick => self.tick(),
@@ -168,9 +168,8 @@ impl Hub {
         for it in self.records().flat_map(|record| &record.subscriptions) {
             let channel = it.topic.channel;
             if channel.has_snapshot() {
-                wanted
-                    .channels
-                    .insert(channel, self.feeds.tables.contains_key(&channel));
+                let has_table = self.feeds.tables.contains_key(&channel);
+                wanted.channels.insert(channel, has_table);
                 wanted.has_top |= it.topic.query.contains_key("top");
             }
         }
@@ -180,16 +179,17 @@ impl Hub {
     /// The IDs of the principals that own a session or replica. The driver reports changes to them with
     /// `Event::PrincipalUpdated`.
     pub fn principals(&self) -> BTreeSet<String> {
-        let ids: BTreeSet<_> = self
-            .records()
-            .filter_map(|record| Some(&record.principal.as_ref()?.id))
-            .collect();
+        let principals = self.records().filter_map(|it| it.principal.as_ref());
+        let ids: BTreeSet<_> = principals.map(|it| &it.id).collect();
         ids.into_iter().cloned().collect()
     }
 
     /// Collects the current statistics.
     pub fn stats(&self) -> HubStats {
-        let count = |is: fn(&&Session) -> bool| self.sessions.values().filter(is).count();
+        let sessions = || self.sessions.values();
+        let count = |is: fn(&&Session) -> bool| sessions().filter(is).count();
+        let is_replicated =
+            self.replicas.is_in_sync && self.config.limits.replication != Replication::Off;
         let attached = count(|it| it.attachment().is_some());
         HubStats {
             connections: self.connections.len(),
@@ -197,24 +197,13 @@ impl Hub {
             detached: self.sessions.len() - attached,
             claims: self.claims.len(),
             copies: self.replicas.records().count(),
-            subscriptions: self
-                .sessions
-                .values()
-                .map(|it| it.record.subscriptions.len())
-                .sum(),
-            unreplicated: if self.replicas.is_in_sync
-                && self.config.limits.replication != Replication::Off
-            {
+            subscriptions: sessions().map(|it| it.record.subscriptions.len()).sum(),
+            unreplicated: if is_replicated {
                 0
             } else {
                 count(|it| it.is_recoverable())
             },
-            bytes: self
-                .sessions
-                .values()
-                .map(|it| it.cache.bytes())
-                .sum::<usize>()
-                + self.replicas.bytes(),
+            bytes: sessions().map(|it| it.cache.bytes()).sum::<usize>() + self.replicas.bytes(),
             counts: self.encoder.counts,
         }
     }
@@ -223,6 +212,11 @@ impl Hub {
     fn records(&self) -> impl Iterator<Item = &SessionRecord> {
         let own = self.sessions.values().map(|it| &it.record);
         own.chain(self.replicas.records())
+    }
+
+    fn session_ids(&self, is_selected: impl Fn(&Session) -> bool) -> Vec<SessionId> {
+        let selected = self.sessions.values().filter(|it| is_selected(it));
+        selected.map(|it| it.record.id.clone()).collect()
     }
 
     fn configure(&mut self, config: HubConfig) {
@@ -296,10 +290,7 @@ impl Hub {
         let now = self.encoder.now.at;
         match self.sessions.get_mut(&id) {
             Some(session) if session.is_recoverable() && !code.is_some_and(Close::ends_session) => {
-                session.presence = Presence::Detached {
-                    since: now,
-                    until: now + self.config.limits.ttl,
-                };
+                session.presence = Presence::detached(now, self.config.limits.ttl);
                 self.touched.insert(id);
             }
             Some(_) | None => self.end_session(&id),
@@ -308,11 +299,8 @@ impl Hub {
 
     /// Removes a session that has no connection, and queues the removal of its replica.
     fn end_session(&mut self, id: &SessionId) {
-        if self
-            .sessions
-            .remove(id)
-            .is_some_and(|it| it.is_recoverable())
-        {
+        let removed = self.sessions.remove(id);
+        if removed.is_some_and(|it| it.is_recoverable()) {
             self.replicas.ended.push(id.clone());
         }
     }
@@ -338,12 +326,9 @@ impl Hub {
     fn update_channel_state(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) {
         let differences = self.feeds.update_table(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.is_shut_down) {
-            let (subscriptions, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
+            let (all, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
             let mut budget = Budget::PER_ROUND;
-            for subscription in subscriptions
-                .iter_mut()
-                .filter(|it| it.topic.channel == channel)
-            {
+            for subscription in all.iter_mut().filter(|it| it.topic.channel == channel) {
                 subscription.handle_changes(&differences, &mut out, &mut budget);
                 self.touched.insert(id.clone());
             }
@@ -354,10 +339,8 @@ impl Hub {
     fn send_session_event(&mut self, id: &SessionId, kind: &str, data: &Value) {
         if let Some(session) = self.sessions.get_mut(id) {
             let body = json!({ "kind": "event", "type": kind, "data": data });
-            session
-                .subscriptions_and_outbox(&mut self.encoder)
-                .1
-                .enqueue(&body, Role::Anonymous);
+            let (_, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
+            out.enqueue(&body, Role::Anonymous);
             self.touched.insert(id.clone());
         }
     }

@@ -138,10 +138,10 @@ impl Request {
             }
             "unsubscribe" => Body::Unsubscribe(Some(parse_subscriptions(fields)?)),
             "list_subscriptions" => Body::List,
-            "snapshot" => Body::Snapshot(Topic::read(
-                0,
-                fields.get("subscription").unwrap_or(&Value::Null),
-            )?),
+            "snapshot" => {
+                let entry = fields.get("subscription").unwrap_or(&Value::Null);
+                Body::Snapshot(Topic::read(0, entry)?)
+            }
             "ping" => Body::Ping,
             "ack" => Body::Ack(self.number(fields, "last_seq_id", 0)?),
             "logout" => Body::Logout,
@@ -151,19 +151,17 @@ impl Request {
 
     fn parse_credential(&mut self, fields: &Map<String, Value>) -> Result<(), RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str).map(str::to_owned);
-        let shown = text("api_key")
+        let credential = text("api_key")
             .map(Credential::Key)
             .or_else(|| text("ticket").map(Credential::Ticket));
         self.credential =
-            Some(shown.ok_or_else(|| self.payload_error("api_key must be a string"))?);
+            Some(credential.ok_or_else(|| self.payload_error("api_key must be a string"))?);
         Ok(())
     }
 
     fn resumption(&self, fields: &Map<String, Value>) -> Result<Resumption, RequestError> {
-        let token = fields
-            .get("recovery_token")
-            .and_then(Value::as_str)
-            .filter(|token| is_uuid(token));
+        let token = fields.get("recovery_token").and_then(Value::as_str);
+        let token = token.filter(|token| is_uuid(token));
         let token = token.ok_or_else(|| self.payload_error("recovery_token must be a UUID"))?;
         Ok(Resumption {
             token: TokenDigest::of(&token.to_ascii_lowercase()),
@@ -182,15 +180,11 @@ impl Request {
         name: &str,
         least: u64,
     ) -> Result<u64, RequestError> {
-        let number = fields
-            .get(name)
-            .and_then(Value::as_u64)
-            .filter(|it| (least..=MAX_SEQ).contains(it));
-        number.ok_or_else(|| {
-            self.payload_error(&format!(
-                "{name} must be a whole number from {least} to 2^53-1"
-            ))
-        })
+        let number = fields.get(name).and_then(Value::as_u64);
+        let why = || format!("{name} must be a whole number from {least} to 2^53-1");
+        number
+            .filter(|it| (least..=MAX_SEQ).contains(it))
+            .ok_or_else(|| self.payload_error(&why()))
     }
 
     fn payload_error(&self, why: &str) -> RequestError {
@@ -204,14 +198,11 @@ impl Request {
 fn parse_subscriptions(
     fields: &Map<String, Value>,
 ) -> Result<Vec<SubscriptionRequest>, RequestError> {
-    let list = fields
-        .get("subscriptions")
-        .and_then(Value::as_array)
-        .filter(|list| !list.is_empty());
-    let list = list.ok_or_else(|| {
+    let list = fields.get("subscriptions").and_then(Value::as_array);
+    let list = list.filter(|list| !list.is_empty()).ok_or_else(|| {
         RequestError::BadSubscription(0, "subscriptions must be a non-empty list".to_owned())
     })?;
-    let wish = |(index, entry): (usize, &Value)| {
+    let parse = |(index, entry): (usize, &Value)| {
         let topic = Topic::read(index, entry)?;
         let wrong = |why: &str| RequestError::BadSubscription(index, why.to_owned());
         let since = entry.get("since").map(|given| {
@@ -226,13 +217,11 @@ fn parse_subscriptions(
             since: since.transpose()?,
         })
     };
-    list.iter().enumerate().map(wish).collect()
+    list.iter().enumerate().map(parse).collect()
 }
 
 /// Whether `text` has the UUID string format of RFC 9562 §4.
 fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-        && text
-            .bytes()
-            .all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
+        && text.bytes().all(|it| it == b'-' || it.is_ascii_hexdigit())
 }

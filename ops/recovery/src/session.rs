@@ -66,14 +66,12 @@ pub(crate) struct SessionRecord {
 impl SessionRecord {
     /// Whether the session belongs to `principal` and `token` is its current or previous token.
     pub(crate) fn matches_token(&self, token: &TokenDigest, principal: &str) -> bool {
-        [&self.token, &self.previous]
-            .into_iter()
-            .flatten()
-            .any(|own| own == token)
-            && self
-                .principal
-                .as_ref()
-                .is_some_and(|own| own.id == principal)
+        let mut tokens = [&self.token, &self.previous].into_iter().flatten();
+        tokens.any(|own| own == token) && self.belongs_to(principal)
+    }
+
+    pub(crate) fn belongs_to(&self, principal: &str) -> bool {
+        self.principal.as_ref().is_some_and(|it| it.id == principal)
     }
 
     pub(crate) fn last_client_seq(&self) -> u64 {
@@ -87,23 +85,19 @@ impl SessionRecord {
             *name != "recovery_token" && value.to_string().len() <= STORED_RESPONSE_LIMITS.1
         };
         let kept = fields.as_object().into_iter().flatten().filter(is_kept);
-        self.answered.push((
-            number,
-            kept.map(|(name, value)| (name.clone(), value.clone()))
-                .collect(),
-        ));
+        let kept = kept.map(|(name, value)| (name.clone(), value.clone()));
+        self.answered.push((number, kept.collect()));
         self.answered
             .drain(..self.answered.len().saturating_sub(STORED_RESPONSE_LIMITS.0));
     }
 
     /// The record's approximate size in a replication batch, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        (1 + self.answered.len()) * STORED_RESPONSE_LIMITS.1
-            + self
-                .subscriptions
-                .iter()
-                .map(Subscription::replicated_bytes)
-                .sum::<usize>()
+        let sizes = self
+            .subscriptions
+            .iter()
+            .map(Subscription::replicated_bytes);
+        (1 + self.answered.len()) * STORED_RESPONSE_LIMITS.1 + sizes.sum::<usize>()
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -128,6 +122,13 @@ pub(crate) fn check_gap(cache: &ResendCache, last_seq: u64) -> Result<(), Reques
 pub(crate) enum Presence {
     Attached(Attachment),
     Detached { since: Instant, until: Instant },
+}
+
+impl Presence {
+    pub(crate) fn detached(since: Instant, ttl: Duration) -> Self {
+        let until = since + ttl;
+        Self::Detached { since, until }
+    }
 }
 
 /// A connection's cursor into the cache.
@@ -188,7 +189,6 @@ pub(crate) struct Session {
     pub(crate) replicated: Option<u64>,
     /// The last sequence number that may be written to the client.
     pub(crate) safe: u64,
-    /// Whether the session is queued in the hub's backlog.
     pub(crate) is_backlogged: bool,
 }
 
@@ -225,10 +225,8 @@ impl Outbox<'_> {
         if let Some(attachment) = &mut self.attachment {
             attachment.secrets.push((seq, message(&stamp, body).into()));
         }
-        self.push(
-            message(&stamp, &json!({ "kind": "event", "type": "superseded" })),
-            Role::Anonymous,
-        );
+        let placeholder = json!({ "kind": "event", "type": "superseded" });
+        self.push(message(&stamp, &placeholder), Role::Anonymous);
     }
 
     fn push(&mut self, text: String, role: Role) -> u64 {
@@ -238,14 +236,10 @@ impl Outbox<'_> {
             it.is_behind |=
                 seq - it.flushed >= LAGGING_MESSAGES || it.unflushed >= self.encoder.limits.soft;
         }
-        self.cache.push(Message {
-            text: text.into(),
-            role,
-        });
-        self.cache.trim(
-            self.encoder.limits,
-            self.attachment.as_ref().map_or(seq, |it| it.flushed),
-        );
+        let text = text.into();
+        self.cache.push(Message { text, role });
+        let flushed = self.attachment.as_ref().map_or(seq, |it| it.flushed);
+        self.cache.trim(self.encoder.limits, flushed);
         self.encoder.counts.messages += 1;
         seq
     }
@@ -285,16 +279,13 @@ impl Session {
             Presence::Attached(attachment) => Some(attachment),
             Presence::Detached { .. } => None,
         };
-        let role = self.record.role();
-        (
-            &mut self.record.subscriptions,
-            Outbox {
-                encoder,
-                role,
-                cache: &mut self.cache,
-                attachment,
-            },
-        )
+        let outbox = Outbox {
+            encoder,
+            role: self.record.role(),
+            cache: &mut self.cache,
+            attachment,
+        };
+        (&mut self.record.subscriptions, outbox)
     }
 
     pub(crate) fn pump(&mut self, feeds: &Feeds, encoder: &mut Encoder, budget: &mut Budget) {
@@ -314,10 +305,8 @@ impl Session {
     /// Removes the subscriptions that the session's role does not permit, and returns their topics.
     pub(crate) fn drop_forbidden(&mut self) -> Vec<Value> {
         let role = self.record.role();
-        let dropped = self
-            .record
-            .subscriptions
-            .extract_if(.., |it| it.topic.channel.role() > role);
+        let all = &mut self.record.subscriptions;
+        let dropped = all.extract_if(.., |it| it.topic.channel.role() > role);
         dropped.map(|it| json!(it.topic)).collect()
     }
 
@@ -354,7 +343,7 @@ impl Session {
     }
 
     /// Passes the writable messages to the I/O driver, or returns the reason to close the connection. With
-    /// `replicates_before_send`, only messages that the peer has acknowledged are writable.
+    /// `waits_for_copy`, only messages that the peer has acknowledged are writable.
     pub(crate) fn write(
         &mut self,
         waits_for_copy: bool,
@@ -368,13 +357,12 @@ impl Session {
         let Presence::Attached(it) = &mut self.presence else {
             return Ok(());
         };
-        if it.unflushed
-            > if role == Role::Anonymous {
-                UNAUTHENTICATED_BACKLOG
-            } else {
-                encoder.limits.bytes + encoder.limits.hard
-            }
-        {
+        let limit = if role == Role::Anonymous {
+            UNAUTHENTICATED_BACKLOG
+        } else {
+            encoder.limits.bytes + encoder.limits.hard
+        };
+        if it.unflushed > limit {
             return Err(Close::SLOW);
         }
         if it.written == it.flushed {

@@ -126,14 +126,11 @@ impl Subscription {
             return;
         }
         if self.topic.channel == Channel::Metrics {
-            let (every, t) = (
-                self.topic.interval_s() * 1_000,
-                out.encoder.now.unix_ms / 5_000 * 5_000,
-            );
+            let every = self.topic.interval_s() * 1_000;
+            let t = out.encoder.now.unix_ms / 5_000 * 5_000;
             if t.is_multiple_of(every) {
-                out.encoder
-                    .counts
-                    .add(Channel::Metrics, 0, self.tick.is_some());
+                let is_conflated = self.tick.is_some();
+                out.encoder.counts.add(Channel::Metrics, 0, is_conflated);
                 self.tick = Some((t, self.tick.map_or(0, |(_, replaced)| replaced + 1)));
             }
             return;
@@ -147,20 +144,16 @@ impl Subscription {
             else {
                 continue;
             };
-            let before = self
-                .waiting
-                .remove(&change.row.key)
-                .map(|(_, replaced)| replaced + 1);
-            out.encoder
-                .counts
-                .add(self.topic.channel, 0, before.is_some());
+            let before = self.waiting.remove(&change.row.key);
+            let replaced = before.map_or(0, |(_, replaced)| replaced + 1);
+            out.encoder.counts.add(self.topic.channel, 0, replaced > 0);
             if change.row.names.is_conflated
                 && (out.is_behind() || !budget.try_examine(self.weight))
             {
                 self.waiting
-                    .insert(change.row.key.clone(), (change, before.unwrap_or(0)));
+                    .insert(change.row.key.clone(), (change, replaced));
             } else {
-                self.emit_change(&change, before.unwrap_or(0), out);
+                self.emit_change(&change, replaced, out);
                 budget.charge_message(self.weight);
             }
             if self.waiting.len() > MAX_PENDING_ROWS {
@@ -219,21 +212,15 @@ impl Subscription {
             && budget.try_examine(self.weight)
         {
             next += 1;
-            let kind = entry
-                .types
-                .iter()
-                .find(|(channel, _)| *channel == self.topic.channel);
+            let kind = entry.types.iter().find(|it| it.0 == self.topic.channel);
             if self.cursor.advance(&entry.position)
                 && let Some((_, kind)) = kind
                 && entry.role <= out.role
                 && self.topic.matches(&entry.data)
             {
-                self.emit(
-                    kind,
-                    json!({ "position": self.cursor.bookmark(&entry.position), "data": entry.data }),
-                    entry.role,
-                    out,
-                );
+                let position = self.cursor.bookmark(&entry.position);
+                let fields = json!({ "position": position, "data": entry.data });
+                self.emit(kind, fields, entry.role, out);
                 budget.charge_message(self.weight);
             }
         }
@@ -246,27 +233,17 @@ impl Subscription {
         let Some((t, replaced)) = self.tick.take() else {
             return;
         };
-        let known = self
-            .series
-            .iter()
-            .filter(|(key, _)| table.rows.contains_key(key))
-            .count();
+        let keys = self.series.iter().map(|(key, _)| key);
+        let known = keys.filter(|key| table.rows.contains_key(*key)).count();
         if self.rows(table).len() > known {
             self.is_owed = true;
             return;
         }
-        let sends_all = self
-            .topic
-            .query
-            .get("mode")
-            .is_none_or(|mode| mode == "sample");
+        let mode = self.topic.query.get("mode");
+        let sends_all = mode.is_none_or(|mode| mode == "sample");
         let mut points = Vec::new();
         for (index, (key, last_sent)) in self.series.iter_mut().enumerate() {
-            let now = table
-                .rows
-                .get(key)
-                .map(|row| value(row))
-                .unwrap_or_default();
+            let now = table.rows.get(key).map_or(Value::Null, |row| value(row));
             if sends_all || now != *last_sent {
                 points.push(json!([index, now]));
                 *last_sent = now;
@@ -274,21 +251,14 @@ impl Subscription {
         }
         if sends_all || !points.is_empty() {
             let data = json!({ "data": { "t": t, "interval_s": self.topic.interval_s(), "points": points } });
-            self.emit(
-                "metrics.tick",
-                merge_objects(data, conflated(replaced)),
-                Role::Anonymous,
-                out,
-            );
+            let fields = merge_objects(data, conflated(replaced));
+            self.emit("metrics.tick", fields, Role::Anonymous, out);
         }
     }
 
     fn rows<'a>(&self, table: &'a Table) -> Vec<&'a Arc<Row>> {
-        table
-            .rows
-            .values()
-            .filter(|row| self.topic.matches(&row.data))
-            .collect()
+        let rows = table.rows.values();
+        rows.filter(|row| self.topic.matches(&row.data)).collect()
     }
 
     fn emit_change(&self, change: &Change, replaced: u64, out: &mut Outbox<'_>) {
@@ -298,21 +268,15 @@ impl Subscription {
             Value::Null
         };
         let fields = json!({ "data": merge_objects(change.row.data.clone(), gone) });
-        self.emit(
-            change.kind,
-            merge_objects(fields, conflated(replaced)),
-            Role::Anonymous,
-            out,
-        );
+        let fields = merge_objects(fields, conflated(replaced));
+        self.emit(change.kind, fields, Role::Anonymous, out);
     }
 
     /// Sequences an event of this subscription and returns its number. Reading it requires both `role` and the
     /// channel's role.
     fn emit(&self, kind: &str, fields: Value, role: Role, out: &mut Outbox<'_>) -> u64 {
-        let body = merge_objects(
-            json!({ "kind": "event", "type": kind, "subscription": self.topic }),
-            fields,
-        );
+        let head = json!({ "kind": "event", "type": kind, "subscription": self.topic });
+        let body = merge_objects(head, fields);
         out.encoder.counts.add(self.topic.channel, 1, false);
         out.enqueue(&body, role.max(self.topic.channel.role()))
     }

@@ -36,7 +36,7 @@ impl Baselines {
             .map(|(family, it)| ((family, it.metric, it.labels), it.value))
             .collect();
         let (count, mut all) = (values.len(), self.0.lock());
-        all.retain(|marks| marks.operator != operator);
+        all.retain(|baseline| baseline.operator != operator);
         all.truncate(MAX_OPERATORS - 1);
         all.push_front(OperatorBaseline {
             operator: operator.to_owned(),
@@ -54,18 +54,14 @@ impl Baselines {
         stats: &mut [Stat],
     ) -> Option<u64> {
         let all = self.0.lock();
-        let marks = all.iter().find(|marks| marks.operator == operator)?;
+        let baseline = all.iter().find(|baseline| baseline.operator == operator)?;
         for stat in stats {
-            let mark = marks
-                .values
-                .get(&(family, stat.metric.clone(), stat.labels.clone()));
+            let key = (family, stat.metric.clone(), stat.labels.clone());
+            let start = baseline.values.get(&key).copied();
             // A counter below its baseline has been reset since.
-            stat.value -= mark
-                .copied()
-                .filter(|mark| *mark <= stat.value)
-                .unwrap_or(0.0);
+            stat.value -= start.filter(|start| *start <= stat.value).unwrap_or(0.0);
         }
-        Some(marks.unix_ms)
+        Some(baseline.unix_ms)
     }
 }
 

@@ -65,12 +65,8 @@ impl TryFrom<&TraceRequest> for TracedFlow {
         } else {
             "icmp"
         };
-        let protocol = match request
-            .protocol
-            .as_deref()
-            .unwrap_or(default)
-            .parse::<Protocol>()?
-        {
+        let protocol = request.protocol.as_deref().unwrap_or(default);
+        let protocol = match protocol.parse::<Protocol>()? {
             Protocol::ICMP | Protocol::ICMPV6 if dst.is_ipv4() => Protocol::ICMP,
             Protocol::ICMP => Protocol::ICMPV6,
             other => other,

@@ -53,19 +53,14 @@ pub enum UnknownStats {
 fn family_of(words: &[String]) -> Option<(Family, &[String])> {
     let match_family = |family: Family| {
         let mut rest = words.iter();
-        let is_match = family
-            .table()
-            .path
-            .split('/')
-            .all(|known| rest.next().is_some_and(|word| word == known));
+        let mut path = family.table().path.split('/');
+        let is_match = path.all(|known| rest.next().is_some_and(|word| word == known));
         is_match.then_some((family, rest.as_slice()))
     };
     Family::ALL.into_iter().find_map(match_family).or_else(|| {
         let mut candidates = families_with_prefix(&words.join(" "));
-        Some((
-            candidates.next().filter(|_| candidates.next().is_none())?,
-            &[][..],
-        ))
+        let only = candidates.next().filter(|_| candidates.next().is_none())?;
+        Some((only, &[][..]))
     })
 }
 
@@ -123,11 +118,8 @@ impl Selection {
         let (first, rest) = words
             .split_first()
             .map_or(("", words), |(first, rest)| (first.as_str(), rest));
-        let first = first
-            .strip_prefix("/stats/")
-            .unwrap_or(first)
-            .split('/')
-            .map(str::to_owned);
+        let first = first.strip_prefix("/stats/").unwrap_or(first);
+        let first = first.split('/').map(str::to_owned);
         let words: Vec<_> = first.chain(rest.iter().cloned()).collect();
         let (family, mut rest) = family_of(&words).ok_or_else(|| UnknownStats::Path {
             words: words.join(" "),
@@ -148,11 +140,7 @@ impl Selection {
             let [label, rest @ ..] = pair else {
                 continue;
             };
-            let index = family
-                .table()
-                .labels
-                .iter()
-                .position(|known| known == label);
+            let index = family.table().labels.iter().position(|it| it == label);
             let index = index.ok_or_else(|| UnknownStats::Label {
                 label: label.clone(),
                 known: valid_next_words(family, &metric),
@@ -181,18 +169,13 @@ impl Selection {
     /// Builds the reply from the selected `stats`, sorted by metric and labels. A label value that no series has is an
     /// error, unless there are no series.
     pub fn reply(&self, stats: Vec<Stat>) -> Result<StatsReply, UnknownStats> {
+        let table = self.family.table();
         for (index, value) in &self.wanted {
             let values = stats.iter().filter_map(|stat| stat.labels.get(*index));
             let known: BTreeSet<_> = values.map(String::as_str).collect();
             if !known.is_empty() && !known.contains(value.as_str()) {
                 return Err(UnknownStats::Choice {
-                    label: self
-                        .family
-                        .table()
-                        .labels
-                        .get(*index)
-                        .copied()
-                        .unwrap_or_default(),
+                    label: table.labels.get(*index).copied().unwrap_or_default(),
                     value: value.clone(),
                     known: known.into_iter().collect::<Vec<_>>().join(", "),
                 });
@@ -202,14 +185,8 @@ impl Selection {
         let mut stats: Vec<_> = stats.into_iter().filter(is_wanted).collect();
         stats.sort_by(|one, other| (&one.metric, &one.labels).cmp(&(&other.metric, &other.labels)));
         Ok(StatsReply {
-            title: self.family.table().title.to_owned(),
-            labels: self
-                .family
-                .table()
-                .labels
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
+            title: table.title.to_owned(),
+            labels: table.labels.iter().map(ToString::to_string).collect(),
             stats,
             ..StatsReply::default()
         })

@@ -23,10 +23,8 @@ impl CallContext {
                 let (name, query) = entry.split_once('?').unwrap_or((entry, ""));
                 files.push(async move {
                     let text = self.reply_text(call.name, query).await;
-                    (
-                        format!("{name}.json"),
-                        text.map_err(|it| it.message().to_owned()),
-                    )
+                    let text = text.map_err(|it| it.message().to_owned());
+                    (format!("{name}.json"), text)
                 });
             }
         }

@@ -100,10 +100,8 @@ impl Drop for AuditRecord {
             return;
         };
         let (node, by) = (&self.call.node, self.call.caller.to_string());
-        let (what, failure) = (
-            format!("{} {details}", self.method),
-            failure.map(Status::message),
-        );
+        let what = format!("{} {details}", self.method);
+        let failure = failure.map(Status::message);
         if is_denied {
             node.audit_rate_limited(&by, what.trim_end(), failure);
         } else {

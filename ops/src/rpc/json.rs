@@ -8,14 +8,8 @@ use serde_json::{Map, Value};
 pub(super) fn write(message: &DynamicMessage) -> Value {
     let field = |field: FieldDescriptor| {
         let is_absent = field.supports_presence() && !message.has_field(&field);
-        (
-            field.name().to_owned(),
-            if is_absent {
-                Value::Null
-            } else {
-                plain(&message.get_field(&field))
-            },
-        )
+        let value = (!is_absent).then(|| plain(&message.get_field(&field)));
+        (field.name().to_owned(), value.unwrap_or(Value::Null))
     };
     message.descriptor().fields().map(field).collect()
 }
@@ -88,14 +82,8 @@ pub(crate) fn parameter(
     match fields.get_mut(name) {
         Some(Value::Array(all)) if field.is_list() => all.push(value),
         Some(_) => return Err(format!("{name} is given twice")),
-        None => drop(fields.insert(
-            name.to_owned(),
-            if field.is_list() {
-                vec![value].into()
-            } else {
-                value
-            },
-        )),
+        None if field.is_list() => drop(fields.insert(name.to_owned(), vec![value].into())),
+        None => drop(fields.insert(name.to_owned(), value)),
     }
     Ok(())
 }

@@ -141,10 +141,7 @@ pub(crate) async fn unlink(path: &Path) {
 
 /// Creates the parent directory of `path` if it is missing, because /run is empty after each boot.
 fn create_parent_directory(path: &Path) -> Result<(), ServeError> {
-    let Some(directory) = path
-        .parent()
-        .filter(|directory| !directory.as_os_str().is_empty())
-    else {
+    let Some(directory) = path.parent().filter(|it| !it.as_os_str().is_empty()) else {
         return Ok(());
     };
     match std::fs::DirBuilder::new()

@@ -39,12 +39,8 @@ pub(super) async fn serve_asset(
     State(state): State<Arc<HttpState>>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let name = request
-        .uri()
-        .path()
-        .strip_prefix('/')
-        .filter(|name| !name.is_empty())
-        .unwrap_or("index.html");
+    let name = request.uri().path().strip_prefix('/');
+    let name = name.filter(|name| !name.is_empty()).unwrap_or("index.html");
     let file = FILES.iter().find(|(known, _)| {
         *known == name && matches!(*request.method(), Method::GET | Method::HEAD)
     });
@@ -64,14 +60,8 @@ pub(super) async fn serve_asset(
         Some(host) if !host.starts_with('[') => format!(" wss://{host} https://{host}"),
         Some(_) | None => " wss: https:".to_owned(),
     };
-    let nodes: String = state
-        .context
-        .settings()
-        .hub
-        .endpoints
-        .iter()
-        .map(source)
-        .collect();
+    let settings = state.context.settings();
+    let nodes: String = settings.hub.endpoints.iter().map(source).collect();
     let policy = format!(
         "default-src 'self'; connect-src 'self'{nodes}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
     );

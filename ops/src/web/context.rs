@@ -37,6 +37,11 @@ impl Context {
     pub(super) fn settings(&self) -> Arc<Settings> {
         self.settings.get()
     }
+
+    /// Passes `event` to the hub. Returns `None` if the driver has stopped.
+    pub(super) async fn send_event(&self, event: Event) -> Option<()> {
+        self.driver.send(DriverMessage::Event(event)).await.ok()
+    }
 }
 
 #[derive(Debug)]

@@ -69,31 +69,22 @@ impl IdempotencyCache {
             if all.len() >= MAX_TOTAL
                 || all.keys().filter(|it| it.0 == key.0).count() >= MAX_PER_CALLER
             {
-                return refuse(
-                    StatusCode::TOO_MANY_REQUESTS,
-                    "rate",
-                    "too many requests with an Idempotency-Key in the last ten minutes",
-                );
+                let detail = "too many requests with an Idempotency-Key in the last ten minutes";
+                return Some(Problem::rate_limited(detail).into_response());
             }
             let open = all
                 .values()
                 .filter(|it| matches!(it.outcome, Outcome::InProgress));
             if open.count() >= MAX_IN_PROGRESS {
-                return refuse(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "unavailable",
-                    "too many requests in progress: try again",
-                );
+                let detail = "too many requests in progress: try again";
+                return refuse(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail);
             }
-            let (until, outcome) = (now + CACHE_TTL, Outcome::InProgress);
-            all.insert(
-                key.clone(),
-                CachedRequest {
-                    digest,
-                    until,
-                    outcome,
-                },
-            );
+            let entry = CachedRequest {
+                digest,
+                until: now + CACHE_TTL,
+                outcome: Outcome::InProgress,
+            };
+            all.insert(key.clone(), entry);
             return None;
         };
         match &known.outcome {

@@ -149,11 +149,8 @@ pub(super) async fn run(
     mut certificate: Certificate,
     context: &Arc<Context>,
 ) {
-    let (router, counts, mut connections) = (
-        router::router(context),
-        ConnectionCounts::default(),
-        JoinSet::new(),
-    );
+    let router = router::router(context);
+    let (counts, mut connections) = (ConnectionCounts::default(), JoinSet::new());
     let descriptors =
         runtime::resident::raise_descriptor_limit().saturating_sub(RESERVED_DESCRIPTORS);
     let (mut extra, mut configured) = (ExtraListeners::default(), context.settings.clone());
@@ -188,12 +185,8 @@ pub(super) async fn run(
         if let Some(slot) =
             ConnectionSlot::take(&counts, address, &settings.hub.limits, descriptors)
         {
-            connections.spawn(serve(
-                stream,
-                (slot, ClientAddress(address)),
-                certificate.acceptor.clone(),
-                router.clone(),
-            ));
+            let (client, acceptor) = (ClientAddress(address), certificate.acceptor.clone());
+            connections.spawn(serve(stream, (slot, client), acceptor, router.clone()));
         }
     }
 }
@@ -209,13 +202,8 @@ async fn serve(
     socket2::SockRef::from(&stream)
         .set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
         .ok()?;
-    let stream = tokio::time::timeout(
-        TIMEOUT,
-        acceptor.accept(AdmittedConnection::new(stream, slot)),
-    )
-    .await
-    .ok()?
-    .ok()?;
+    let handshake = acceptor.accept(AdmittedConnection::new(stream, slot));
+    let stream = tokio::time::timeout(TIMEOUT, handshake).await.ok()?.ok()?;
     let service = TowerToHyperService::new(Extension(client).layer(router));
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())

@@ -31,6 +31,10 @@ impl Problem {
         crate::rpc::error::invalid(&detail).into()
     }
 
+    pub(super) fn rate_limited(detail: &str) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "rate", detail)
+    }
+
     pub(super) fn unknown(detail: &str) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not-found", detail)
     }
@@ -65,21 +69,14 @@ impl IntoResponse for Problem {
             "type": format!("urn:tandem:problem:{}", self.kind), "title": self.status.canonical_reason(),
             "status": self.status.as_u16(), "detail": self.detail, "reply": self.reply,
         });
-        let mut response = (
-            self.status,
-            [(header::CONTENT_TYPE, "application/problem+json")],
-            body.to_string(),
-        )
-            .into_response();
+        let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
+        let mut response = (self.status, content_type, body.to_string()).into_response();
+        let headers = response.headers_mut();
         if self.status == StatusCode::UNAUTHORIZED {
-            response
-                .headers_mut()
-                .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         if let Some(seconds) = self.retry_after_s {
-            response
-                .headers_mut()
-                .insert(header::RETRY_AFTER, seconds.into());
+            headers.insert(header::RETRY_AFTER, seconds.into());
         }
         response
     }

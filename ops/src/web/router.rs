@@ -43,11 +43,8 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
         .route("/api/v1/ws", get(socket::upgrade))
         .route("/metrics", get(metrics))
         .method_not_allowed_fallback(async || {
-            Problem::new(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "method",
-                "method not allowed for this path: see the Allow header",
-            )
+            let detail = "method not allowed for this path: see the Allow header";
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method", detail)
         })
         .fallback(assets::serve_asset)
         .layer(from_fn_with_state(Arc::clone(&state), guard))
@@ -57,36 +54,24 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
 /// Middleware that enforces the allowed origins and the rate limit, and adds the CORS and security headers.
 async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next) -> Response {
     let settings = state.context.settings();
-    let own = format!(
-        "https://{}",
-        header_text(request.headers(), "host").unwrap_or_default()
-    );
+    let host = header_text(request.headers(), "host").unwrap_or_default();
+    let own = format!("https://{host}");
     let origin = header_text(request.headers(), "origin")
         .map(|origin| origin == own || settings.origins.iter().any(|it| it == origin));
-    let allowed = request
-        .headers()
-        .get(header::ORIGIN)
-        .filter(|_| origin == Some(true))
-        .cloned();
+    let allowed = request.headers().get(header::ORIGIN);
+    let allowed = allowed.filter(|_| origin == Some(true)).cloned();
     let factor = if assets::is_file(request.uri().path()) {
         assets::FILES_PER_CALL
     } else {
         1
     };
-    let mut response = match (
-        origin,
-        state.check_rate_limit(
-            address(&request),
-            false,
-            settings.requests_per_second * factor,
-        ),
-    ) {
-        (Some(false), _) => Problem::new(
-            StatusCode::FORBIDDEN,
-            "origin",
-            "origin not allowed: see 'system api allowed-origin'",
-        )
-        .into_response(),
+    let per_second = settings.requests_per_second * factor;
+    let admitted = state.check_rate_limit(address(&request), false, per_second);
+    let mut response = match (origin, admitted) {
+        (Some(false), _) => {
+            let detail = "origin not allowed: see 'system api allowed-origin'";
+            Problem::new(StatusCode::FORBIDDEN, "origin", detail).into_response()
+        }
         (_, Err(problem)) => problem.into_response(),
         (Some(true), Ok(())) if request.method() == Method::OPTIONS => PREFLIGHT.into_response(),
         (Some(true) | None, Ok(())) => next.run(request).await,
@@ -132,11 +117,8 @@ async fn login(State(state): State<Arc<HttpState>>, request: Request) -> Result<
         Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", why.to_string())
     })?;
     let holder = port.bearer(&token).ok_or_else(|| {
-        Problem::new(
-            StatusCode::CONFLICT,
-            "refused",
-            "the password has just been changed",
-        )
+        let detail = "the password has just been changed";
+        Problem::new(StatusCode::CONFLICT, "refused", detail)
     })?;
     Ok(reply_with(
         &json!({ "token": token, "expires_unix_ms": holder.until_unix_s.map(|seconds| seconds * 1_000) }),
@@ -153,13 +135,8 @@ async fn ticket(
     let ticket = driver::random()
         .filter(|_| tickets.len() < MAX_UNUSED_TICKETS)
         .map(|random| BASE64URL_NOPAD.encode(&random));
-    let ticket = ticket.ok_or_else(|| {
-        Problem::new(
-            StatusCode::TOO_MANY_REQUESTS,
-            "rate",
-            "too many unused tickets: try again later",
-        )
-    })?;
+    let ticket =
+        ticket.ok_or_else(|| Problem::rate_limited("too many unused tickets: try again later"))?;
     tickets.insert(ticket.clone(), (holder.id, now + TICKET_TTL));
     Ok(reply_with(
         &json!({ "ticket": ticket, "ttl_seconds": TICKET_TTL.as_secs() }),
@@ -176,12 +153,7 @@ async fn metrics(
             "the Prometheus endpoint is disabled: set 'system api prometheus true'",
         ));
     }
-    Ok((
-        [(
-            header::CONTENT_TYPE,
-            "text/plain; version=0.0.4; charset=utf-8",
-        )],
-        state.context.port.exposition(),
-    )
-        .into_response())
+    let content_type = "text/plain; version=0.0.4; charset=utf-8";
+    let headers = [(header::CONTENT_TYPE, content_type)];
+    Ok((headers, state.context.port.exposition()).into_response())
 }

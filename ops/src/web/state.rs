@@ -65,11 +65,8 @@ impl HttpState {
         match credential {
             Credential::Key(secret) => self.context.port.bearer(secret),
             Credential::Ticket(ticket) => {
-                let (id, _) = self
-                    .tickets
-                    .lock()
-                    .remove(ticket)
-                    .filter(|(_, end)| self.context.clock.now() < *end)?;
+                let issued = self.tickets.lock().remove(ticket);
+                let (id, _) = issued.filter(|(_, end)| self.context.clock.now() < *end)?;
                 self.context.port.holder(&id)
             }
         }
@@ -94,22 +91,15 @@ impl HttpState {
         } else {
             (None, is_login)
         };
-        rates
-            .entry(key)
-            .or_default()
-            .try_take(
-                Rate::per_second(per_second, per_second.saturating_mul(2)),
-                now,
-            )
-            .map_err(|wait| {
-                let mut problem = Problem::new(
-                    StatusCode::TOO_MANY_REQUESTS,
-                    "rate",
-                    format!("rate limit exceeded: {per_second} requests per second per address"),
-                );
-                problem.retry_after_s = Some(wait.as_secs() + 1);
-                problem
-            })
+        let rate = Rate::per_second(per_second, per_second.saturating_mul(2));
+        let bucket = rates.entry(key).or_default();
+        bucket.try_take(rate, now).map_err(|wait| {
+            let detail =
+                format!("rate limit exceeded: {per_second} requests per second per address");
+            let mut problem = Problem::rate_limited(&detail);
+            problem.retry_after_s = Some(wait.as_secs() + 1);
+            problem
+        })
     }
 }
 

@@ -49,17 +49,12 @@ impl Environment {
                 pairs(text).filter(|all| !all.iter().any(|(name, _)| name.starts_with("tandem.")))
             })
             .unwrap_or_default();
-        attributes.extend(
-            reader
-                .text("OTEL_SERVICE_NAME")
-                .map(|name| ("service.name".to_owned(), name)),
-        );
+        let service = reader.text("OTEL_SERVICE_NAME");
+        attributes.extend(service.map(|name| ("service.name".to_owned(), name)));
         let is_disabled = reader.choice("OTEL_SDK_DISABLED", [("true", true), ("false", false)]);
         let interval = reader.milliseconds("OTEL_METRIC_EXPORT_INTERVAL", 1_000, 3_600_000);
-        let unsupported = reader
-            .unread
-            .keys()
-            .map(|name| format!("ignoring {name}: it is not supported"));
+        let unread = reader.unread.keys();
+        let unsupported = unread.map(|name| format!("ignoring {name}: it is not supported"));
         reader.warnings.extend(unsupported);
         Self {
             is_disabled: is_disabled.unwrap_or(false),
@@ -99,32 +94,21 @@ impl Reader {
             .map(|it| format!("{}_", it.as_str().to_uppercase()))
             .unwrap_or_default();
         let name = |option: &str| format!("OTEL_EXPORTER_OTLP_{infix}{option}");
-        let url = self.read(
-            &name("ENDPOINT"),
-            "an http or https URL without a user name or query",
-            url,
-        );
-        let headers = self.read(
-            &name("HEADERS"),
-            "up to 128 name=value pairs, with no header that OTLP itself sets",
-            headers,
-        );
+        let expected = "an http or https URL without a user name or query";
+        let url = self.read(&name("ENDPOINT"), expected, url);
+        let expected = "up to 128 name=value pairs, with no header that OTLP itself sets";
+        let headers = self.read(&name("HEADERS"), expected, headers);
+        let exporter = format!("OTEL_{infix}EXPORTER");
+        let protocols = [("http/protobuf", false), ("grpc", true)];
         Options {
-            is_enabled: signal.and_then(|_| {
-                self.choice(
-                    &format!("OTEL_{infix}EXPORTER"),
-                    [("otlp", true), ("none", false)],
-                )
-            }),
+            is_enabled: signal
+                .and_then(|_| self.choice(&exporter, [("otlp", true), ("none", false)])),
             endpoint: url.map(if signal.is_some() {
                 Endpoint::Exact
             } else {
                 Endpoint::Base
             }),
-            is_grpc: self.choice(
-                &name("PROTOCOL"),
-                [("http/protobuf", false), ("grpc", true)],
-            ),
+            is_grpc: self.choice(&name("PROTOCOL"), protocols),
             gzip: self.choice(&name("COMPRESSION"), [("gzip", true), ("none", false)]),
             timeout: self.milliseconds(&name("TIMEOUT"), 1, 60_000),
             ca_file: self.text(&name("CERTIFICATE")),
@@ -162,10 +146,10 @@ impl Reader {
 
     fn milliseconds(&mut self, name: &str, min: u64, max: u64) -> Option<Duration> {
         self.read(name, &format!("{min} to {max} milliseconds"), |text| {
-            text.parse::<u64>()
-                .ok()
-                .filter(|it| (min..=max).contains(it))
-                .map(Duration::from_millis)
+            let millis = text.parse::<u64>().ok()?;
+            (min..=max)
+                .contains(&millis)
+                .then(|| Duration::from_millis(millis))
         })
     }
 }
@@ -193,12 +177,8 @@ fn headers(text: &str) -> Option<hyper::HeaderMap> {
 /// Parses `name=value,…` with percent-encoding.
 fn pairs(text: &str) -> Option<Vec<(String, String)>> {
     let decode = |text: &str| {
-        Some(
-            percent_decode_str(text.trim())
-                .decode_utf8()
-                .ok()?
-                .into_owned(),
-        )
+        let decoded = percent_decode_str(text.trim()).decode_utf8().ok()?;
+        Some(decoded.into_owned())
     };
     let pairs = text.split_terminator(',').map(|pair| {
         let (name, value) = pair.split_once('=')?;

@@ -59,11 +59,10 @@ impl Exporter {
         if *self.0.collectors.get() == collectors {
             return;
         }
-        for signal in Signal::ALL
-            .into_iter()
-            .filter(|it| !collectors.contains_key(it))
-        {
-            state.queue.clear(signal);
+        for signal in Signal::ALL {
+            if !collectors.contains_key(&signal) {
+                state.queue.clear(signal);
+            }
         }
         state.retrying.clear();
         state.logged_at.clear();
@@ -84,10 +83,8 @@ impl Exporter {
     /// Queues `spans` for export.
     pub fn spans(&self, spans: Vec<Span>, priority: ExportPriority) {
         self.push(Signal::Traces, priority, |resource| {
-            (
-                spans.len(),
-                resource.spans(spans.into_iter().map(otlp::span).collect()),
-            )
+            let spans: Vec<_> = spans.into_iter().map(otlp::span).collect();
+            (spans.len(), resource.spans(spans))
         });
     }
 
@@ -120,10 +117,10 @@ impl Exporter {
         self.0.state.lock().queue.lost_bulk
     }
 
-    /// Queues the registry values `metrics` and the `measures` for export, with the timestamp `unix_ns`.
-    pub fn metrics(&self, figures: &[MetricValue], measures: &[Measure], unix_ns: u64) {
+    /// Queues the registry `values` and the `measures` for export, with the timestamp `unix_ns`.
+    pub fn metrics(&self, values: &[MetricValue], measures: &[Measure], unix_ns: u64) {
         self.push(Signal::Metrics, ExportPriority::Common, |resource| {
-            let (bytes, points) = resource.metrics(figures, measures, unix_ns);
+            let (bytes, points) = resource.metrics(values, measures, unix_ns);
             (points, bytes)
         });
     }
@@ -160,12 +157,8 @@ impl Exporter {
     /// Why the export is failing, if it is.
     pub fn error(&self) -> Option<String> {
         let state = self.0.state.lock();
-        state
-            .retrying
-            .values()
-            .next()
-            .or(state.rejection.as_ref())
-            .cloned()
+        let retrying = state.retrying.values().next();
+        retrying.or(state.rejection.as_ref()).cloned()
     }
 
     /// Sends queued data forever. Cancel safe.
@@ -238,19 +231,11 @@ impl Exporter {
             self.0.state.lock().retrying.remove(&signal);
             return Ok(());
         };
-        let body = request
-            .pieces
-            .iter()
-            .map(|it| it.bytes.as_slice())
-            .collect::<Vec<_>>()
-            .concat();
+        let parts: Vec<_> = request.pieces.iter().map(|it| &*it.bytes).collect();
+        let body = parts.concat();
         let started = clock.now();
-        let outcome = collector
-            .send(
-                body,
-                UNIX_EPOCH + Duration::from_millis(clock.unix_millis()),
-            )
-            .await;
+        let sent_at = UNIX_EPOCH + Duration::from_millis(clock.unix_millis());
+        let outcome = collector.send(body, sent_at).await;
         let message = self.log(signal, &collector, &outcome, clock.now());
         let items: u64 = request.pieces.iter().map(|it| it.items).sum();
         let mut state = self.0.state.lock();
@@ -266,11 +251,8 @@ impl Exporter {
         };
         state.rejection = rejection;
         state.retrying.remove(&signal);
-        if request
-            .pieces
-            .iter()
-            .all(|it| it.priority == ExportPriority::Bulk)
-        {
+        let is_bulk = |it: &QueuedRequest| it.priority == ExportPriority::Bulk;
+        if request.pieces.iter().all(is_bulk) {
             state.queue.lost_bulk += rejected;
         }
         request.pieces.clear();

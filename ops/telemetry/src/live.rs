@@ -76,10 +76,8 @@ impl SpanProcessor for Processor {
     fn on_start(&self, span: &mut Span, parent: &Context) {
         let parent = parent.span();
         if parent.span_context().is_remote() {
-            span.set_attribute(KeyValue::new(
-                CALLER_SAMPLED,
-                parent.span_context().is_sampled(),
-            ));
+            let is_sampled = parent.span_context().is_sampled();
+            span.set_attribute(KeyValue::new(CALLER_SAMPLED, is_sampled));
         }
     }
 
@@ -105,18 +103,14 @@ fn is_sampled(call: &SpanData) -> bool {
         Some(decision) => *decision == Value::Bool(true),
         None => TraceId(call.span_context.trace_id().to_bytes()).is_sampled(),
     };
+    let status = attribute(call, "http.response.status_code");
     is_chosen
         || matches!(call.status, Status::Error { .. })
-        || matches!(
-            attribute(call, "http.response.status_code"),
-            Some(Value::I64(400..))
-        )
+        || matches!(status, Some(Value::I64(400..)))
         || call.end_time > call.start_time + SLOW
 }
 
 fn attribute<'a>(span: &'a SpanData, name: &str) -> Option<&'a Value> {
-    span.attributes
-        .iter()
-        .find(|it| it.key.as_str() == name)
-        .map(|it| &it.value)
+    let found = span.attributes.iter().find(|it| it.key.as_str() == name)?;
+    Some(&found.value)
 }

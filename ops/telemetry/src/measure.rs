@@ -63,15 +63,12 @@ impl Value {
     fn add(&mut self, amount: f64) {
         match self {
             Self::Number(sum) => *sum += amount,
-            Self::Histogram(Buckets {
-                bounds,
-                counts,
-                sum,
-            }) => {
-                if let Some(count) = counts.get_mut(bounds.partition_point(|it| *it < amount)) {
+            Self::Histogram(buckets) => {
+                let index = buckets.bounds.partition_point(|it| *it < amount);
+                if let Some(count) = buckets.counts.get_mut(index) {
                     *count += 1;
                 }
-                *sum += amount;
+                buckets.sum += amount;
             }
         }
     }
@@ -157,11 +154,8 @@ impl Kind {
         let present = present.to_ascii_lowercase().replace('-', "_");
         let unlisted = Some(present.as_str()).filter(|it| !states.contains(it));
         let states = states.iter().copied().chain(unlisted);
-        self.by_attribute(
-            attributes,
-            name,
-            states.map(|it| (it, u64::from(it == present))),
-        )
+        let values = states.map(|it| (it, u64::from(it == present)));
+        self.by_attribute(attributes, name, values)
     }
 }
 

@@ -147,25 +147,21 @@ impl Instrument {
         let listed = CATALOGUE.iter().find(|(listed, ..)| *listed == path);
         let (name, unit, attribute) = match listed {
             Some((_, name, unit, attribute)) => ((*name).to_owned(), *unit, *attribute),
-            None => (
-                format!("tandem.{}", path.replace('/', ".").replace('-', "_")),
-                "",
-                "",
-            ),
+            None => (dotted_name(&path), "", ""),
         };
         let (usual, divisor) = base_unit(metric.row.unit);
         let is_amount = path != "ha/raft/snapshot-bytes"
-            && [
-                "bytes",
-                "changes",
-                "connections",
-                "ports",
-                "routes",
-                "series",
-                "sessions",
-                "0/1",
-            ]
-            .contains(&metric.row.unit);
+            && matches!(
+                metric.row.unit,
+                "bytes"
+                    | "changes"
+                    | "connections"
+                    | "ports"
+                    | "routes"
+                    | "series"
+                    | "sessions"
+                    | "0/1"
+            );
         Some(Self {
             name,
             unit: if unit.is_empty() {
@@ -184,6 +180,11 @@ impl Instrument {
     }
 }
 
+/// The name of a metric that the catalogue does not list.
+fn dotted_name(path: &str) -> String {
+    format!("tandem.{}", path.replace('/', ".").replace('-', "_"))
+}
+
 fn base_unit(unit: &str) -> (String, f64) {
     let (unit, divisor) = match unit {
         "%" => ("1", 1e2),
@@ -195,10 +196,8 @@ fn base_unit(unit: &str) -> (String, f64) {
         "packets/s" => ("{packet}/s", 1.0),
         "sessions/s" => ("{session}/s", 1.0),
         things => {
-            return (
-                format!("{{{}}}", things.strip_suffix('s').unwrap_or(things)),
-                1.0,
-            );
+            let singular = things.strip_suffix('s').unwrap_or(things);
+            return (format!("{{{singular}}}"), 1.0);
         }
     };
     (unit.to_owned(), divisor)
@@ -226,14 +225,10 @@ pub(crate) fn instruments<'a>(
     measures: &'a [Measure],
 ) -> Vec<(Instrument, String, Vec<Point<'a>>)> {
     let mut all = of_registry(values);
-    for Measure {
-        kind,
-        attributes,
-        value,
-    } in measures
-    {
-        let attributes = attributes.iter().map(|(name, it)| (*name, it.as_str()));
-        let point = (attributes.collect(), value.clone());
+    for measure in measures {
+        let (kind, attributes) = (measure.kind, measure.attributes.iter());
+        let attributes = attributes.map(|(name, it)| (*name, it.as_str()));
+        let point = (attributes.collect(), measure.value.clone());
         if let Some((.., points)) = all.iter_mut().find(|(known, ..)| known.name == kind.name) {
             points.push(point);
             continue;
@@ -256,13 +251,8 @@ fn of_registry(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>
         Metric::all().filter_map(|metric| Some((metric, Instrument::of(metric)?)))
     {
         let points = values.iter().filter(|it| it.metric == metric).map(|it| {
-            let labels = metric
-                .family
-                .table()
-                .labels
-                .iter()
-                .zip(&it.labels)
-                .map(|(label, value)| (attribute(label), value.as_str()));
+            let labels = metric.family.table().labels.iter().zip(&it.labels);
+            let labels = labels.map(|(label, value)| (attribute(label), value.as_str()));
             // There is only one traffic class.
             let class = ("tandem.traffic_class", "best-effort");
             let class = Some(class).filter(|(name, _)| instrument.name.starts_with(name));
@@ -273,10 +263,7 @@ fn of_registry(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>
         });
         let points: Vec<_> = points.collect();
         let help = format!("{}: {}", metric.id(), metric.row.help);
-        match all
-            .iter_mut()
-            .find(|(known, ..)| known.name == instrument.name)
-        {
+        match all.iter_mut().find(|it| it.0.name == instrument.name) {
             Some((_, known, known_points)) => {
                 *known = format!("{known} {help}");
                 known_points.extend(points);

@@ -103,10 +103,8 @@ impl Options {
                     Signal::Logs => "logs.v1.LogsService",
                     Signal::Metrics => "metrics.v1.MetricsService",
                 };
-                format!(
-                    "{}/opentelemetry.proto.collector.{service}/Export",
-                    url.trim_end_matches('/')
-                )
+                let base = url.trim_end_matches('/');
+                format!("{base}/opentelemetry.proto.collector.{service}/Export")
             }
             Endpoint::Base(url) => format!("{}/v1/{}", url.trim_end_matches('/'), signal.as_str()),
             Endpoint::Exact(url) => url,

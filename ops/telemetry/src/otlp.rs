@@ -37,8 +37,8 @@ pub fn instance_id(name: &str) -> String {
     let hash = hash.as_ref().first_chunk().copied().unwrap_or_default();
     let bits = u128::from_be_bytes(hash) & !(0xf << 76 | 3 << 62) | 5 << 76 | 2 << 62;
     let mut text = format!("{bits:032x}");
-    for place in [8, 13, 18, 23] {
-        text.insert(place, '-');
+    for at in [8, 13, 18, 23] {
+        text.insert(at, '-');
     }
     text
 }
@@ -55,9 +55,8 @@ impl From<&str> for Attribute {
 
 impl From<u64> for Attribute {
     fn from(number: u64) -> Self {
-        Self(any_value::Value::IntValue(
-            number.try_into().unwrap_or(i64::MAX),
-        ))
+        let number = number.try_into().unwrap_or(i64::MAX);
+        Self(any_value::Value::IntValue(number))
     }
 }
 
@@ -124,12 +123,9 @@ fn family(name: &str) -> &str {
 /// Each signal's `…Data` message has the same wire format as its `Export…ServiceRequest`.
 impl Resource {
     fn message(&self) -> resource::Resource {
+        let all = self.attributes.iter();
         resource::Resource {
-            attributes: pairs(
-                self.attributes
-                    .iter()
-                    .map(|(name, value)| (name.as_str(), value.as_str())),
-            ),
+            attributes: pairs(all.map(|(name, value)| (name.as_str(), value.as_str()))),
             ..Default::default()
         }
     }
@@ -145,19 +141,15 @@ impl Resource {
             scope_spans: scoped.collect(),
             ..Default::default()
         };
-        traces::TracesData {
-            resource_spans: vec![all],
-        }
-        .encode_to_vec()
+        let resource_spans = vec![all];
+        traces::TracesData { resource_spans }.encode_to_vec()
     }
 
     pub(crate) fn records(&self, records: impl Iterator<Item = Record>) -> Vec<u8> {
         let mut families = BTreeMap::<_, Vec<_>>::new();
         for record in records {
-            families
-                .entry(family(record.name))
-                .or_default()
-                .push(log_record(record));
+            let all = families.entry(family(record.name)).or_default();
+            all.push(log_record(record));
         }
         let scoped = families
             .into_iter()
@@ -171,21 +163,19 @@ impl Resource {
             scope_logs: scoped.collect(),
             ..Default::default()
         };
-        logs::LogsData {
-            resource_logs: vec![all],
-        }
-        .encode_to_vec()
+        let resource_logs = vec![all];
+        logs::LogsData { resource_logs }.encode_to_vec()
     }
 
     /// Encodes a metrics export request. Returns it with its number of data points.
     pub(crate) fn metrics(
         &self,
-        figures: &[MetricValue],
+        values: &[MetricValue],
         measures: &[Measure],
         unix_ns: u64,
     ) -> (Vec<u8>, usize) {
         let (mut families, mut count) = (BTreeMap::<_, Vec<_>>::new(), 0);
-        for (instrument, description, points) in instruments(figures, measures) {
+        for (instrument, description, points) in instruments(values, measures) {
             count += points.len();
             let data = data(instrument.shape, points, self.started_unix_ns..unix_ns);
             let all = families.entry(family(&instrument.name).to_owned());
@@ -209,13 +199,9 @@ impl Resource {
             scope_metrics: scoped.collect(),
             ..Default::default()
         };
-        (
-            metrics::MetricsData {
-                resource_metrics: vec![all],
-            }
-            .encode_to_vec(),
-            count,
-        )
+        let resource_metrics = vec![all];
+        let request = metrics::MetricsData { resource_metrics };
+        (request.encode_to_vec(), count)
     }
 }
 
@@ -310,10 +296,7 @@ fn log_record(record: Record) -> logs::LogRecord {
             value: Some(any_value::Value::StringValue(record.body)),
         }),
         attributes: pairs(record.attributes),
-        trace_id: root
-            .as_ref()
-            .map(|it| it.trace.0.to_vec())
-            .unwrap_or_default(),
+        trace_id: record.trace.map(|it| it.0.to_vec()).unwrap_or_default(),
         span_id: root.map(|it| it.id.to_vec()).unwrap_or_default(),
         ..Default::default()
     }

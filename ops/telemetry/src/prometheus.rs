@@ -10,14 +10,9 @@ use crate::{Instrument, InstrumentType, Measure, MetricValue, Resource};
 /// Formats `values` and `measures` in the Prometheus text format, with `resource` as `target_info`.
 pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measure]) -> String {
     let mut text = "# HELP target_info Target metadata.\n# TYPE target_info gauge\n".to_owned();
-    sample(
-        &mut text,
-        "target_info",
-        target_labels(resource)
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str())),
-        1.0,
-    );
+    let target = target_labels(resource);
+    let labels = target.iter().map(|(name, it)| (name.as_str(), it.as_str()));
+    sample(&mut text, "target_info", labels, 1.0);
     for (instrument, help, points) in instruments(values, measures) {
         let name = instrument.prometheus_name();
         let kind = match instrument.shape {
@@ -82,12 +77,8 @@ fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], buckets: &B
     let bounds = buckets.bounds.iter().map(f64::to_string);
     for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&buckets.counts) {
         count += more;
-        sample(
-            text,
-            &bucket,
-            labels.clone().chain([("le", bound.as_str())]),
-            count,
-        );
+        let labels = labels.clone().chain([("le", bound.as_str())]);
+        sample(text, &bucket, labels, count);
     }
     sample(text, &format!("{name}_sum"), labels.clone(), buckets.sum);
     sample(text, &format!("{name}_count"), labels, count);
@@ -100,20 +91,12 @@ fn sample<'a>(
     value: impl Display,
 ) {
     let label = |(name, value): (&str, &str)| {
-        format!(
-            "{}=\"{}\"",
-            name.replace(['.', '-'], "_"),
-            value
-                .replace('\\', r"\\")
-                .replace('"', "\\\"")
-                .replace('\n', r"\n")
-        )
+        let name = name.replace(['.', '-'], "_");
+        let value = value.replace('\\', r"\\").replace('"', "\\\"");
+        format!("{name}=\"{}\"", value.replace('\n', r"\n"))
     };
-    let _infallible = writeln!(
-        text,
-        "{name}{{{}}} {value}",
-        labels.map(label).collect::<Vec<_>>().join(",")
-    );
+    let labels = labels.map(label).collect::<Vec<_>>().join(",");
+    let _infallible = writeln!(text, "{name}{{{labels}}} {value}");
 }
 
 #[cfg(test)]

@@ -19,12 +19,10 @@ struct Commit(String);
 fn current() -> Option<TraceContext> {
     let (context, mut headers) = (Context::current(), HashMap::<String, String>::new());
     TraceContextPropagator::new().inject_context(&context, &mut headers);
+    let commit = context.get::<Commit>().map(|it| it.0.clone());
     Some(TraceContext {
         parent: headers.remove(HEADER)?,
-        commit: context
-            .get::<Commit>()
-            .map(|it| it.0.clone())
-            .unwrap_or_default(),
+        commit: commit.unwrap_or_default(),
     })
 }
 

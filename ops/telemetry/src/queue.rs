@@ -128,11 +128,8 @@ impl Queue {
     /// Removes the items for the next request of `signal`: the oldest of the highest priority.
     pub(crate) fn take(&mut self, signal: Signal) -> Vec<QueuedRequest> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
-        if let Some((_, lane)) = self
-            .lanes
-            .iter_mut()
-            .rfind(|((_, of), lane)| of.0 == signal && !lane.is_empty())
-        {
+        let mut lanes = self.lanes.iter_mut();
+        if let Some((_, lane)) = lanes.rfind(|((_, of), lane)| of.0 == signal && !lane.is_empty()) {
             while bytes < TARGET_REQUEST_BYTES
                 && let Some(piece) = lane.pop_front()
             {
@@ -147,7 +144,6 @@ impl Queue {
         taken
     }
 
-    /// Drops all queued items of `signal`.
     pub(crate) fn clear(&mut self, signal: Signal) {
         while self.drop_one(|it| it == signal) {}
     }
@@ -175,10 +171,8 @@ impl Queue {
 
     /// Drops the oldest item of the lowest priority among the selected signals. Returns whether there was one.
     fn drop_one(&mut self, is_selected: impl Fn(Signal) -> bool) -> bool {
-        let mut lanes = self
-            .lanes
-            .iter_mut()
-            .filter(|((_, signal), _)| is_selected(signal.0));
+        let lanes = self.lanes.iter_mut();
+        let mut lanes = lanes.filter(|((_, signal), _)| is_selected(signal.0));
         let Some(piece) = lanes.find_map(|(_, lane)| lane.pop_front()) else {
             return false;
         };

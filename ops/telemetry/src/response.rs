@@ -63,10 +63,8 @@ pub(crate) fn of_grpc(
         None => return of_http(status, headers, body, now),
     };
     let message = percent_decode_str(text(headers, "grpc-message").unwrap_or_default());
-    let reason = explain(
-        format!("received gRPC status {code}"),
-        &message.decode_utf8_lossy(),
-    );
+    let message = message.decode_utf8_lossy();
+    let reason = explain(format!("received gRPC status {code}"), &message);
     let delay = retry_info(headers);
     match (code, delay) {
         // RESOURCE_EXHAUSTED (8) without RetryInfo usually means that the request is too large.
@@ -79,10 +77,8 @@ pub(crate) fn of_grpc(
 fn accepted(body: &[u8]) -> Outcome {
     let response = ExportTraceServiceResponse::decode(body).unwrap_or_default();
     let partial = response.partial_success.unwrap_or_default();
-    Outcome::Accepted(
-        partial.rejected_spans.try_into().unwrap_or(0),
-        partial.error_message,
-    )
+    let rejected = partial.rejected_spans.try_into().unwrap_or(0);
+    Outcome::Accepted(rejected, partial.error_message)
 }
 
 fn explain(status: String, message: &str) -> String {
@@ -99,23 +95,18 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 /// Seconds or a date (RFC 9110 §10.2.3).
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let value = text(headers, "retry-after")?;
-    match value.parse() {
-        Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => httpdate::parse_http_date(value)
-            .ok()?
-            .duration_since(now)
-            .ok(),
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
     }
+    let date = httpdate::parse_http_date(value).ok()?;
+    date.duration_since(now).ok()
 }
 
 fn retry_info(headers: &HeaderMap) -> Option<Duration> {
     let details = text(headers, "grpc-status-details-bin")?.trim_end_matches('=');
-    let details = data_encoding::BASE64_NOPAD
-        .decode(details.as_bytes())
-        .ok()?;
-    let info = Status::decode(details.as_slice())
-        .ok()?
-        .get_details_retry_info()?;
+    let details = data_encoding::BASE64_NOPAD.decode(details.as_bytes());
+    let status = Status::decode(details.ok()?.as_slice()).ok()?;
+    let info = status.get_details_retry_info()?;
     Some(info.retry_delay.unwrap_or_default())
 }
 

@@ -26,12 +26,11 @@ pub async fn tls_connector(
 ) -> Result<TlsConnector, String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(certificates(ca_file).await?);
-    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
-    ))
-    .with_safe_default_protocol_versions()
-    .map_err(|error| error.to_string())?
-    .with_root_certificates(roots);
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots);
     let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some((certificate_file, key_file)) => {
@@ -65,14 +64,8 @@ async fn read(file: &str) -> Result<Vec<u8>, String> {
             "{file}: not a regular file of at most {MAX_FILE_BYTES} bytes"
         ));
     }
-    let (opened, mut pem) = (
-        tokio::fs::File::open(file).await.map_err(failed)?,
-        Vec::new(),
-    );
-    opened
-        .take(MAX_FILE_BYTES)
-        .read_to_end(&mut pem)
-        .await
-        .map_err(failed)?;
+    let opened = tokio::fs::File::open(file).await.map_err(failed)?;
+    let (mut limited, mut pem) = (opened.take(MAX_FILE_BYTES), Vec::new());
+    limited.read_to_end(&mut pem).await.map_err(failed)?;
     Ok(pem)
 }

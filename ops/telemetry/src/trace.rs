@@ -35,11 +35,8 @@ impl fmt::Display for TraceId {
 }
 
 fn derive<const N: usize>(bytes: &[u8]) -> [u8; N] {
-    digest(&SHA256, bytes)
-        .as_ref()
-        .first_chunk()
-        .copied()
-        .unwrap_or([0; N])
+    let hash = digest(&SHA256, bytes);
+    hash.as_ref().first_chunk().copied().unwrap_or([0; N])
 }
 
 /// A timed operation in a trace.
@@ -134,10 +131,8 @@ impl Span {
         let ["00", trace, parent, flags] = traceparent.split('-').collect::<Vec<_>>()[..] else {
             return None;
         };
-        let (trace, parent) = (
-            number(trace, 32).filter(|it| *it > 0)?,
-            number(parent, 16).filter(|it| *it > 0)?,
-        );
+        let trace = number(trace, 32).filter(|it| *it > 0)?;
+        let parent = number(parent, 16).filter(|it| *it > 0)?;
         let (parent, flags) = (u64::try_from(parent).ok()?, number(flags, 2)?);
         (self.trace, self.parent) = (TraceId(trace.to_be_bytes()), Some(parent.to_be_bytes()));
         Some(flags & 1 == 1)

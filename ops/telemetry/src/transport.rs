@@ -35,11 +35,8 @@ impl Collector {
         match tokio::time::timeout(self.timeout, Box::pin(self.post(body))).await {
             Ok(Ok(reply)) => classify(reply.status(), reply.headers(), reply.body(), now),
             Ok(Err(error)) => {
-                let cause = error
-                    .source()
-                    .map(|it| format!(": {it}"))
-                    .unwrap_or_default();
-                Outcome::Retry(format!("{error}{cause}"), None)
+                let cause = error.source().map(|it| format!(": {it}"));
+                Outcome::Retry(format!("{error}{}", cause.unwrap_or_default()), None)
             }
             Err(_) => Outcome::Retry(format!("no answer within {:?}", self.timeout), None),
         }
@@ -60,10 +57,8 @@ impl Collector {
     async fn post(&self, mut body: Vec<u8>) -> Result<Response<Bytes>, Failed> {
         let uri: Uri = self.url.parse()?;
         let is_tls = uri.scheme_str() == Some("https");
-        let host = uri
-            .host()
-            .ok_or("the endpoint has no host")?
-            .trim_matches(['[', ']']);
+        let host = uri.host().ok_or("the endpoint has no host")?;
+        let host = host.trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
@@ -83,22 +78,16 @@ impl Collector {
 
     fn request(&self, uri: &Uri, mut body: Vec<u8>) -> Result<Request<Full<Bytes>>, Failed> {
         let (mut builder, encoding) = if self.is_grpc {
-            body = [
-                &[u8::from(self.gzip)][..],
-                &u32::try_from(body.len())?.to_be_bytes(),
-                &body,
-            ]
-            .concat();
+            let length = u32::try_from(body.len())?.to_be_bytes();
+            body = [&[u8::from(self.gzip)][..], &length, &body].concat();
             let builder = Request::post(uri).header("content-type", "application/grpc");
             (builder.header("te", "trailers"), "grpc-encoding")
         } else {
             let authority = uri.authority().ok_or("the endpoint has no host")?;
             let builder =
                 Request::post(uri.path()).header("content-type", "application/x-protobuf");
-            (
-                builder.header("host", authority.as_str()),
-                "content-encoding",
-            )
+            let builder = builder.header("host", authority.as_str());
+            (builder, "content-encoding")
         };
         if self.gzip {
             builder = builder.header(encoding, "gzip");
@@ -138,10 +127,8 @@ impl Collector {
     ) -> Result<Response<Bytes>, Failed> {
         let (mut head, body) = response.into_parts();
         // The status suffices if the body is too long.
-        let body = Limited::new(body, MAX_RESPONSE_BYTES)
-            .collect()
-            .await
-            .unwrap_or_default();
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+        let body = body.unwrap_or_default();
         head.headers
             .extend(body.trailers().cloned().unwrap_or_default());
         let mut body = body.to_bytes();
@@ -149,9 +136,8 @@ impl Collector {
         if self.is_grpc
             && let Some((prefix @ [1, ..], compressed)) = body.split_first_chunk::<5>()
         {
-            body = [prefix.as_slice(), &gunzip(compressed).unwrap_or_default()]
-                .concat()
-                .into();
+            let message = gunzip(compressed).unwrap_or_default();
+            body = [prefix.as_slice(), &message].concat().into();
         }
         Ok(Response::from_parts(head, body))
     }

@@ -138,7 +138,6 @@ impl Values {
     }
 }
 
-/// The result of adding a value to a block.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum PutOutcome {
     /// The value was added, or was already present.
@@ -166,12 +165,8 @@ impl Block {
 
     /// Adds a value to `leaf`. A leaf that takes one value keeps the first.
     pub(crate) fn put(&mut self, leaf: &'static Leaf, word: Word) -> PutOutcome {
-        let same = |values: &mut Values| core::ptr::eq(values.leaf, leaf);
-        if let Some(values) = self
-            .values
-            .iter_mut()
-            .find_map(|values| same(values).then_some(values))
-        {
+        let mut all = self.values.iter_mut();
+        if let Some(values) = all.find(|values| core::ptr::eq(values.leaf, leaf)) {
             return values.put(word);
         }
         let rank = self.schema_index(leaf.name);
@@ -233,7 +228,6 @@ impl Block {
         is_changed
     }
 
-    /// Removes all blocks of `branch`.
     pub(crate) fn clear(&mut self, branch: &'static Branch) {
         self.entries.retain(|of| !of.is_of(branch));
     }
@@ -276,14 +270,10 @@ impl Block {
         if let Some((_, key)) = keys.find(|(key, _)| core::ptr::eq(**key, leaf)) {
             return core::slice::from_ref(key).iter();
         }
-        let values = self
-            .values
-            .iter()
-            .find(|values| core::ptr::eq(values.leaf, leaf));
+        let values = self.values.iter().find(|it| core::ptr::eq(it.leaf, leaf));
         values.map(|it| it.words.iter()).unwrap_or_default()
     }
 
-    /// The child blocks of `branch`.
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {
         let of_branch = self.entries.iter().find(|of| of.is_of(branch));
         of_branch.into_iter().flat_map(Entries::iter)
@@ -309,7 +299,6 @@ impl Block {
         at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }
 
-    /// All direct child blocks.
     pub(crate) fn children(&self) -> impl Iterator<Item = &Self> {
         self.entries.iter().flat_map(Entries::iter)
     }

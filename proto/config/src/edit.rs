@@ -94,29 +94,19 @@ impl Edit {
 impl fmt::Display for Edit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let keys = |keys: &[String]| {
-            keys.iter()
-                .map(|key| quote(key))
-                .collect::<Vec<_>>()
-                .join(" ")
+            let quoted: Vec<_> = keys.iter().map(|key| quote(key)).collect();
+            quoted.join(" ")
         };
         match self {
             Self::Create(path) => write!(f, "{path}"),
             Self::Set(path, leaf, value) => {
-                write!(
-                    f,
-                    "{path} {} {}",
-                    leaf.name,
-                    quote(mask_if_secret(leaf, value))
-                )
+                let value = quote(mask_if_secret(leaf, value));
+                write!(f, "{path} {} {value}", leaf.name)
             }
             Self::Unset(path, leaf, None) => write!(f, "delete {path} {}", leaf.name),
             Self::Unset(path, leaf, Some(value)) => {
-                write!(
-                    f,
-                    "delete {path} {} {}",
-                    leaf.name,
-                    quote(mask_if_secret(leaf, value))
-                )
+                let value = quote(mask_if_secret(leaf, value));
+                write!(f, "delete {path} {} {value}", leaf.name)
             }
             Self::Delete(path) => write!(f, "delete {path}"),
             Self::Move(path, MoveTarget::First) => write!(f, "move {path} first"),
@@ -150,10 +140,8 @@ impl Candidate {
                 let value = value.as_deref().map(|it| leaf.standard(it));
                 let is_meant = |word: &str| value.as_ref().is_none_or(|value| value == word);
                 if !self.find_or_create(path.steps()).unset(leaf, is_meant) {
-                    return Err(EditError::Absent(format!(
-                        "such value of {path} {}",
-                        leaf.name
-                    )));
+                    let what = format!("such value of {path} {}", leaf.name);
+                    return Err(EditError::Absent(what));
                 }
             }
             Edit::Delete(path) => {
@@ -192,10 +180,8 @@ impl Candidate {
 
     /// The explicitly set values of `leaf` in the block at `path`, with secrets hidden.
     pub fn values(&self, path: &Path, leaf: &'static Leaf) -> Vec<String> {
-        let words = self
-            .find(path)
-            .into_iter()
-            .flat_map(|block| block.words(leaf));
+        let block = self.find(path).into_iter();
+        let words = block.flat_map(|it| it.words(leaf));
         words
             .map(|word| mask_if_secret(leaf, &word.text).to_owned())
             .collect()
@@ -203,10 +189,7 @@ impl Candidate {
 
     /// The keys of each entry of `list` in the block at `path`.
     pub fn keys(&self, path: &Path, list: &'static Branch) -> Vec<Vec<String>> {
-        let entries = self
-            .find(path)
-            .into_iter()
-            .flat_map(|block| block.blocks(list));
+        let entries = self.find(path).into_iter().flat_map(|it| it.blocks(list));
         entries.map(|entry| PathStep::of(entry).keys).collect()
     }
 
@@ -254,16 +237,13 @@ impl Candidate {
             }
         };
         let (block, last) = self.parent_of(path)?;
-        block.move_entry(
-            last.branch,
-            [&last.key_words(), &beside],
-            |beside| match target {
-                MoveTarget::First => 0,
-                MoveTarget::Last => usize::MAX,
-                MoveTarget::Before(_) => beside.unwrap_or_default(),
-                MoveTarget::After(_) => beside.unwrap_or_default() + 1,
-            },
-        );
+        let position = |beside: Option<usize>| match target {
+            MoveTarget::First => 0,
+            MoveTarget::Last => usize::MAX,
+            MoveTarget::Before(_) => beside.unwrap_or_default(),
+            MoveTarget::After(_) => beside.unwrap_or_default() + 1,
+        };
+        block.move_entry(last.branch, [&last.key_words(), &beside], position);
         Ok(())
     }
 }

@@ -2,6 +2,8 @@
 
 use core::fmt;
 
+use crate::text::excerpt;
+
 /// A position in the configuration text. Line and column count from 1.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Position {
@@ -132,6 +134,28 @@ impl From<Vec<Problem>> for Problems {
 }
 
 impl Problem {
+    pub(crate) fn error(
+        at: Option<Position>,
+        path: impl Into<String>,
+        reason: impl Into<String>,
+        next_step: impl Into<String>,
+    ) -> Self {
+        Self {
+            severity: Severity::Error,
+            at,
+            path: path.into(),
+            value: None,
+            reason: reason.into(),
+            next_step: next_step.into(),
+        }
+    }
+
+    /// Sets the offending value, truncated if it is too long to quote.
+    pub(crate) fn with_value(mut self, value: &str) -> Self {
+        self.value = Some(excerpt(value).into_owned());
+        self
+    }
+
     /// Whether the problem causes the configuration to be rejected.
     pub fn is_error(&self) -> bool {
         self.severity == Severity::Error

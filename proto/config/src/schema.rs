@@ -84,6 +84,30 @@ pub struct Branch {
 }
 
 impl Branch {
+    const fn container(name: &'static str, items: &'static [Item], help: &'static str) -> Self {
+        Self::list(name, &[], items, help)
+    }
+
+    const fn list(
+        name: &'static str,
+        keys: &'static [&'static Leaf],
+        items: &'static [Item],
+        help: &'static str,
+    ) -> Self {
+        Self {
+            name,
+            keys,
+            items,
+            since: ClusterVersion::V13,
+            help,
+        }
+    }
+
+    const fn since(mut self, version: ClusterVersion) -> Self {
+        self.since = version;
+        self
+    }
+
     /// Finds the child item called `name`, ignoring case. Keys are not searched.
     pub fn item(&self, name: &str) -> Option<Item> {
         self.items
@@ -132,6 +156,21 @@ impl Leaf {
             since: ClusterVersion::V13,
             help,
         }
+    }
+
+    /// Creates an optional leaf whose change can affect sessions.
+    const fn flow(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).disturbs(ChangeImpact::Flow)
+    }
+
+    /// Creates an optional leaf whose change can disrupt an interface.
+    const fn interface(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).disturbs(ChangeImpact::Interface)
+    }
+
+    /// Creates an optional leaf whose change can cause a failover.
+    const fn failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).disturbs(ChangeImpact::Failover)
     }
 
     const fn required(mut self) -> Self {
@@ -189,13 +228,7 @@ impl Leaf {
 
     /// Whether a change takes effect only when the process starts again.
     pub const fn needs_restart(&self) -> bool {
-        match self.disturbs {
-            ChangeImpact::Restart => true,
-            ChangeImpact::None
-            | ChangeImpact::Flow
-            | ChangeImpact::Interface
-            | ChangeImpact::Failover => false,
-        }
+        matches!(self.disturbs, ChangeImpact::Restart)
     }
 }
 
@@ -332,9 +365,7 @@ fn children(parent: &SchemaEntry, branch: &'static Branch) -> Vec<SchemaEntry> {
         path.push_str(item.name());
         if let Item::Branch(list) = item {
             for key in list.keys {
-                path.push_str(" <");
-                path.push_str(key.name);
-                path.push('>');
+                path.extend([" <", key.name, ">"]);
             }
         }
         SchemaEntry {

@@ -44,13 +44,8 @@ impl Candidate {
             if let Some(text) = replacement(&found) {
                 let block = copy.find_or_create(found.path.steps());
                 block.unset(found.leaf, |old| old == found.word.text);
-                block.put(
-                    found.leaf,
-                    Word {
-                        text,
-                        at: found.word.at,
-                    },
-                );
+                let at = found.word.at;
+                block.put(found.leaf, Word { text, at });
             }
         }
         copy
@@ -68,10 +63,8 @@ pub fn hide(text: &str) -> String {
         .map(|found| found.word.text)
         .collect();
     let live = rewrite(text, |_, line| {
-        if !line
-            .split_whitespace()
-            .any(|word| is_secret(word.trim_matches('"')))
-        {
+        let mut tokens = line.split_whitespace();
+        if !tokens.any(|word| is_secret(word.trim_matches('"'))) {
             return None;
         }
         let words = split(line).ok()?;
@@ -165,7 +158,7 @@ fn rewrite(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
         match value(number, line).and_then(|value| Some((value, split(line).ok()?.pop()?))) {
             Some((value, (_, column))) => {
-                out.extend((1..column).zip(line.chars()).map(|(_, message)| message));
+                out.extend((1..column).zip(line.chars()).map(|(_, letter)| letter));
                 out.push_str(&quote(&value));
                 out.push('\n');
             }

@@ -124,12 +124,8 @@ fn convert(number: &str, from: &str, to: &str) -> Option<u64> {
         .iter()
         .find_map(|units| {
             let size = |unit: &str| {
-                Some(
-                    units
-                        .iter()
-                        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?
-                        .1,
-                )
+                let found = units.iter().find(|it| it.0.eq_ignore_ascii_case(unit));
+                found.map(|(_, size)| *size)
             };
             size(from).zip(size(to))
         })

@@ -51,10 +51,8 @@ use crate::valid::Valid;
 /// Syntax errors are reported together with individually invalid values. Constraints between values are checked only if
 /// the text parses, because a misspelling would otherwise cause many follow-on errors.
 pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
-    match examine(text) {
-        (Some(valid), _) => Ok(valid),
-        (None, problems) => Err(problems.into_listed()),
-    }
+    let (valid, problems) = examine(text);
+    valid.ok_or_else(|| problems.into_listed())
 }
 
 /// Like `check`, but returns the configuration (if there is no error) together with all problems and their counts.
@@ -82,10 +80,8 @@ pub fn load(text: &str) -> Result<Valid, Vec<Problem>> {
 impl Candidate {
     /// Validates the candidate. On failure, returns all errors and warnings in file order.
     pub fn validate(&self) -> Result<Valid, Vec<Problem>> {
-        match self.examine(Findings::default()) {
-            (Some(valid), _) => Ok(valid),
-            (None, problems) => Err(problems.into_listed()),
-        }
+        let (valid, problems) = self.examine(Findings::default());
+        valid.ok_or_else(|| problems.into_listed())
     }
 
     /// The newest cluster version that a rule requires, and the setting that causes it.

@@ -1,5 +1,6 @@
 //! Reads the leaves of a block as Rust values, with schema defaults, and builds errors about them.
 
+use core::time::Duration;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
@@ -34,10 +35,7 @@ pub(crate) trait Value: Sized {
 impl Block {
     /// The configured value of `leaf`, or its default. Fails if it has neither or is invalid.
     pub(crate) fn get<T: Value>(&self, leaf: &'static Leaf) -> Result<T, Problem> {
-        match self.find(leaf)? {
-            Some(value) => Ok(value),
-            None => Err(self.missing(leaf)),
-        }
+        self.find(leaf)?.ok_or_else(|| self.missing(leaf))
     }
 
     /// The configured value of `leaf`, or its default; `None` if it has neither.
@@ -49,13 +47,40 @@ impl Block {
         }
     }
 
+    /// Like [`Block::get`], for a number of seconds.
+    pub(crate) fn seconds(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
+        self.get(leaf).map(Duration::from_secs)
+    }
+
+    /// Like [`Block::get`], for a number of milliseconds.
+    pub(crate) fn millis(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
+        self.get(leaf).map(Duration::from_millis)
+    }
+
+    /// Applies `build` to each entry of `list`, and stops at the first error.
+    pub(crate) fn map_blocks<'a, T>(
+        &'a self,
+        list: &'static Branch,
+        build: impl Fn(&'a Self) -> Result<T, Problem>,
+    ) -> Result<Vec<T>, Problem> {
+        self.blocks(list).map(build).collect()
+    }
+
+    /// The value of `leaf` in each entry of `list`.
+    pub(crate) fn get_each<T: Value>(
+        &self,
+        list: &'static Branch,
+        leaf: &'static Leaf,
+    ) -> Result<Vec<T>, Problem> {
+        self.map_blocks(list, |entry| entry.get(leaf))
+    }
+
     /// The child `container`, or `self` if it is absent. `self` has none of the container's leaves, so reading them
     /// yields their defaults.
     pub(crate) fn within(&self, container: &'static Branch) -> &Self {
         self.block(container).unwrap_or(self)
     }
 
-    /// Every value of `leaf`.
     pub(crate) fn all<T: Value>(&self, leaf: &'static Leaf) -> Result<Vec<T>, Problem> {
         self.words(leaf)
             .map(|word| self.parse_word(leaf, word))
@@ -68,12 +93,19 @@ impl Block {
         self.find(leaf).ok().flatten()
     }
 
+    pub(crate) fn is_true(&self, flag: &'static Leaf) -> bool {
+        self.peek(flag) == Some(true)
+    }
+
+    /// Every value of `leaf` for use in validation rules; none if any is invalid.
+    pub(crate) fn peek_all<T: Value>(&self, leaf: &'static Leaf) -> Vec<T> {
+        self.all(leaf).unwrap_or_default()
+    }
+
     fn parse_word<T: Value>(&self, leaf: &'static Leaf, word: &Word) -> Result<T, Problem> {
         let fault = || {
-            InvalidValue::new(
-                "it has no meaning here",
-                format!("see the help of {}", leaf.name),
-            )
+            let next_step = format!("see the help of {}", leaf.name);
+            InvalidValue::new("it has no meaning here", next_step)
         };
         leaf.kind
             .check(&word.text)
@@ -96,26 +128,16 @@ impl Block {
         } else {
             fault
         };
-        Problem {
-            severity: Severity::Error,
-            at: word.at,
-            path: format!("{} {}", self.path, leaf.name),
-            value: Some(excerpt(mask_if_secret(leaf, &word.text)).into_owned()),
-            reason: fault.reason,
-            next_step: fault.next_step,
-        }
+        let path = format!("{} {}", self.path, leaf.name);
+        Problem::error(word.at, path, fault.reason, fault.next_step)
+            .with_value(mask_if_secret(leaf, &word.text))
     }
 
     /// Builds the error for a required leaf that is missing.
     pub(crate) fn missing(&self, leaf: &'static Leaf) -> Problem {
-        Problem {
-            severity: Severity::Error,
-            at: self.at,
-            path: format!("{} {}", self.path, leaf.name),
-            value: None,
-            reason: "it is required and missing".to_owned(),
-            next_step: format!("type {} and its value: {}", leaf.name, leaf.kind.describe()),
-        }
+        let path = format!("{} {}", self.path, leaf.name);
+        let next_step = format!("type {} and its value: {}", leaf.name, leaf.kind.describe());
+        Problem::error(self.at, path, "it is required and missing", next_step)
     }
 
     /// Builds an error about the configured or default value of `leaf`.
@@ -143,14 +165,7 @@ impl Block {
         reason: impl Into<String>,
         next_step: impl Into<String>,
     ) -> Problem {
-        Problem {
-            severity: Severity::Error,
-            at: self.at,
-            path: self.path.clone(),
-            value: None,
-            reason: reason.into(),
-            next_step: next_step.into(),
-        }
+        Problem::error(self.at, self.path.clone(), reason, next_step)
     }
 
     /// Builds the error for a reference to an undefined name, with a suggestion from `known`.
@@ -160,10 +175,7 @@ impl Block {
         what: &str,
         known: impl Iterator<Item = &'a str>,
     ) -> Problem {
-        let typed = self
-            .words(leaf)
-            .next()
-            .map_or("", |word| word.text.as_str());
+        let typed = self.words(leaf).next().map_or("", |it| it.text.as_str());
         let mut all: Vec<_> = known.take(MAX_SUGGESTION_CANDIDATES).collect();
         let next_step = match (text::nearest(typed, all.iter().copied()), all.len()) {
             (Some(near), _) => format!("did you mean {near}?"),
@@ -267,7 +279,7 @@ impl Value for Percentage {
     }
 }
 
-impl Value for core::time::Duration {
+impl Value for Duration {
     fn read(text: &str) -> Option<Self> {
         parse_span(text)
     }

@@ -108,9 +108,8 @@ fn remove_if_exists(path: &Path) -> Result<(), FileError> {
 /// Writes `content` to a new file at `path`. Fails if the file exists.
 pub fn create(path: &Path, content: &str, readers: Readers) -> Result<(), FileError> {
     if path.exists() {
-        return Err(file_error("create", path)(
-            io::ErrorKind::AlreadyExists.into(),
-        ));
+        let exists = io::ErrorKind::AlreadyExists.into();
+        return Err(file_error("create", path)(exists));
     }
     replace(path, content, readers)
 }

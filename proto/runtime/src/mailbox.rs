@@ -37,14 +37,8 @@ pub struct MailboxClosed<T>(pub T);
 
 /// Creates a queue with capacity for `bound` messages.
 pub fn mailbox<T>(bound: usize) -> (MailboxSender<T>, Mailbox<T>) {
-    let (sender, receiver) = mpsc::channel(bound);
-    (
-        MailboxSender {
-            queue: sender,
-            lost: Arc::default(),
-        },
-        Mailbox { queue: receiver },
-    )
+    let ((queue, receiver), lost) = (mpsc::channel(bound), Arc::default());
+    (MailboxSender { queue, lost }, Mailbox { queue: receiver })
 }
 
 impl<T> MailboxSender<T> {
@@ -59,17 +53,14 @@ impl<T> MailboxSender<T> {
 
     /// Enqueues `message`, waiting for capacity. For rare messages that must not be lost.
     pub async fn send(&self, message: T) -> Result<(), MailboxClosed<T>> {
-        self.queue
-            .send(message)
-            .await
-            .map_err(|refused| MailboxClosed(refused.0))
+        let sent = self.queue.send(message).await;
+        sent.map_err(|refused| MailboxClosed(refused.0))
     }
 
     /// Enqueues `message`, blocking until there is capacity. Must not be called on a tokio worker thread.
     pub fn send_blocking(&self, message: T) -> Result<(), MailboxClosed<T>> {
-        self.queue
-            .blocking_send(message)
-            .map_err(|refused| MailboxClosed(refused.0))
+        let sent = self.queue.blocking_send(message);
+        sent.map_err(|refused| MailboxClosed(refused.0))
     }
 
     /// Whether the receiving actor has ended.

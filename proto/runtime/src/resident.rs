@@ -79,10 +79,8 @@ fn cold_pages() -> Option<Vec<Range<usize>>> {
     let entry = unsafe { libc::getauxval(libc::AT_ENTRY) };
     let base = entry.checked_sub(elf.entry())?;
     // If the program was started as an argument of the dynamic loader, the file is that of the loader.
-    let (text, here) = (
-        elf.section_by_name(".text")?,
-        cold_pages as *const () as u64,
-    );
+    let text = elf.section_by_name(".text")?;
+    let here = cold_pages as *const () as u64;
     if here.checked_sub(base + text.address())? >= text.size() {
         return None;
     }

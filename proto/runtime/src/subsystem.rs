@@ -4,6 +4,8 @@
 //! its caller restarts the subsystem or ends the process. The other tasks see [`Shutdown`] and drain.
 
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -66,7 +68,7 @@ impl Subsystem {
     pub fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.names.push(name);
         self.parts.spawn(async move {
-            let outcome = CatchPanic::run(task).await;
+            let outcome = catch_panic(task).await;
             SubsystemEnd { name, outcome }
         });
     }
@@ -79,15 +81,11 @@ impl Subsystem {
     ) -> std::io::Result<()> {
         let shutdown = self.shutdown();
         let (done, ended) = tokio::sync::oneshot::channel();
-        std::thread::Builder::new()
-            .name(name.to_owned())
-            .spawn(move || {
-                let result =
-                    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| body(shutdown)));
-                // The receiver is gone if the subsystem was dropped.
-                let _receiver_dropped =
-                    done.send(result.map_err(|payload| panic_text(payload.as_ref())));
-            })?;
+        let thread = std::thread::Builder::new().name(name.to_owned());
+        thread.spawn(move || {
+            let result = catch_unwind(AssertUnwindSafe(|| body(shutdown)));
+            let _subsystem_dropped = done.send(result.map_err(|it| panic_text(it.as_ref())));
+        })?;
         self.names.push(name);
         self.parts.spawn(async move {
             let outcome = ended
@@ -105,8 +103,8 @@ impl Subsystem {
             name: "task",
             outcome: Err(error.to_string()),
         });
-        if let Some(place) = self.names.iter().position(|name| *name == end.name) {
-            self.names.swap_remove(place);
+        if let Some(index) = self.names.iter().position(|name| *name == end.name) {
+            self.names.swap_remove(index);
         }
         Some(end)
     }
@@ -124,21 +122,15 @@ impl Subsystem {
 }
 
 /// Catches a task's panic and returns it as an error, so that it can be reported with the task's name.
-struct CatchPanic;
-
-impl CatchPanic {
-    async fn run(task: impl Future<Output = ()>) -> Result<(), String> {
-        use std::panic::{AssertUnwindSafe, catch_unwind};
-        let mut task = Box::pin(task);
-        std::future::poll_fn(move |context| {
-            match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))) {
-                Ok(std::task::Poll::Pending) => std::task::Poll::Pending,
-                Ok(std::task::Poll::Ready(())) => std::task::Poll::Ready(Ok(())),
-                Err(payload) => std::task::Poll::Ready(Err(panic_text(payload.as_ref()))),
-            }
-        })
-        .await
-    }
+async fn catch_panic(task: impl Future<Output = ()>) -> Result<(), String> {
+    let mut task = Box::pin(task);
+    std::future::poll_fn(move |context| {
+        match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))) {
+            Ok(poll) => poll.map(Ok),
+            Err(payload) => Poll::Ready(Err(panic_text(payload.as_ref()))),
+        }
+    })
+    .await
 }
 
 fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {

@@ -97,17 +97,17 @@ impl<T> IndexMut<GroupId> for PerGroup<T> {
 impl PerGroup<ForwardingState> {
     /// Whether this node forwards for any group.
     pub fn forwards(&self) -> bool {
-        self.any(|part| part.forwards())
+        self.any(|state| state.forwards())
     }
 
     /// Whether this node is standby for any group.
     pub fn stands_by(&self) -> bool {
-        self.any(|part| !part.forwards())
+        self.any(|state| !state.forwards())
     }
 
     /// Whether this node has the active role in any group.
     pub fn has_role(&self) -> bool {
-        self.any(|part| part.has_role())
+        self.any(|state| state.has_role())
     }
 }
 
@@ -134,7 +134,7 @@ impl GroupGates {
     /// The epoch fence of `group`, or of the first group if `group` is not configured.
     pub fn of(&self, group: GroupId) -> &EpochGate {
         let other = usize::from(group.ordinal()).checked_sub(1);
-        let other = other.and_then(|place| self.others.get(place));
+        let other = other.and_then(|index| self.others.get(index));
         other.unwrap_or(&self.first)
     }
 
@@ -160,11 +160,11 @@ impl GroupGates {
 
     /// This node's current forwarding state in each group. Each fence is read once.
     pub fn forwarding_states(&self) -> PerGroup<ForwardingState> {
-        let mut parts = PerGroup::all(self.first.forwarding_state());
+        let mut states = PerGroup::all(self.first.forwarding_state());
         for (group, gate) in self.iter().skip(1) {
-            parts[group] = gate.forwarding_state();
+            states[group] = gate.forwarding_state();
         }
-        parts
+        states
     }
 }
 

@@ -171,10 +171,8 @@ impl Epoch {
 
     /// The node that claimed this epoch; `None` for [`Epoch::NONE`].
     pub fn owner(self) -> Option<NodeId> {
-        u8::try_from(self.0 & 0xff)
-            .ok()
-            .filter(|id| *id != 0)
-            .map(NodeId)
+        let [.., id] = self.0.to_be_bytes();
+        (id != 0).then_some(NodeId(id))
     }
 
     /// How many times ownership was claimed up to this epoch.

@@ -56,24 +56,8 @@ impl MacAddr {
     /// The link-local address that stateless autoconfiguration derives (RFC 4291 appendix A).
     pub const fn link_local(self) -> Ipv6Addr {
         let [a, b, c, d, e, f] = self.0;
-        Ipv6Addr::from_octets([
-            0xfe,
-            0x80,
-            0,
-            0,
-            0,
-            0,
-            0,
-            0,
-            a ^ 0x02,
-            b,
-            c,
-            0xff,
-            0xfe,
-            d,
-            e,
-            f,
-        ])
+        let interface_id = u64::from_be_bytes([a ^ 0x02, b, c, 0xff, 0xfe, d, e, f]);
+        Ipv6Addr::from_bits((0xfe80 << 112) | interface_id as u128)
     }
 }
 
@@ -99,7 +83,7 @@ impl FromStr for MacAddr {
         for byte in &mut bytes {
             let part = parts
                 .next()
-                .filter(|part| part.len() == 2)
+                .filter(|it| it.len() == 2)
                 .ok_or_else(invalid)?;
             *byte = u8::from_str_radix(part, 16).map_err(|_| invalid())?;
         }
@@ -127,9 +111,7 @@ pub struct InterfaceAddress {
 impl InterfaceAddress {
     /// The subnet; host bits are zero. `None` when `prefix_len` is too long for the family.
     pub fn subnet(&self) -> Option<ipnet::IpNet> {
-        ipnet::IpNet::new(self.ip, self.prefix_len)
-            .ok()
-            .map(|net| net.trunc())
+        Some(ipnet::IpNet::new(self.ip, self.prefix_len).ok()?.trunc())
     }
 }
 

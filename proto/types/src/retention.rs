@@ -67,10 +67,7 @@ pub fn parse_span(text: &str) -> Option<Duration> {
     let mut units = UNITS.iter();
     let (digits, unit) = units.find_map(|(mark, unit)| Some((text.strip_suffix(*mark)?, unit)))?;
     let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-    let count = digits
-        .parse::<u32>()
-        .ok()
-        .filter(|it| is_plain && *it > 0)?;
+    let count: u32 = digits.parse().ok().filter(|it| is_plain && *it > 0)?;
     Some(Duration::from_secs(u64::from(count) * unit))
 }
 

@@ -95,13 +95,7 @@ impl EpochGate {
     }
 
     fn load_state(&self) -> [u64; 3] {
-        let GateState {
-            epoch,
-            draining,
-            until,
-            ..
-        } = &*self.0;
-        [epoch, draining, until].map(|word| word.load(Ordering::SeqCst))
+        [&self.0.epoch, &self.0.draining, &self.0.until].map(|word| word.load(Ordering::SeqCst))
     }
 
     fn set_draining(&self, draining: u64) {

@@ -113,10 +113,8 @@ impl SessionRecord {
 
     /// The translated source, when the session has source NAT here.
     pub fn source_nat(&self) -> Option<Endpoint> {
-        let leaves_for_peer = self
-            .peering
-            .as_ref()
-            .is_some_and(|it| it.end == SvrRole::Initiator);
+        let peering = self.peering.as_ref();
+        let leaves_for_peer = peering.is_some_and(|it| it.end == SvrRole::Initiator);
         (!leaves_for_peer && self.reverse.dst != self.context().src).then_some(self.reverse.dst)
     }
 
@@ -151,7 +149,7 @@ impl SessionRecord {
 
     /// Whether this record replaces `other`, a record of the same session.
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        (self.epoch, self.version) > (other.epoch, other.version)
+        self.rank() > other.rank()
     }
 }
 

@@ -58,10 +58,11 @@ impl PairKey {
     pub fn derive(&self, purpose: &str) -> Vec<u8> {
         let keys = self.0.load();
         // No heartbeat starts with this prefix, so the result is never a valid heartbeat HMAC.
+        let label = ["derived for ", purpose].concat();
         let signed = keys
             .current
             .as_ref()
-            .map(|key| hmac::sign(key, ["derived for ", purpose].concat().as_bytes()));
+            .map(|key| hmac::sign(key, label.as_bytes()));
         signed.map(|tag| tag.as_ref().to_vec()).unwrap_or_default()
     }
 
@@ -82,7 +83,6 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    /// Creates the authenticator of one redundancy group in one cluster.
     pub(crate) fn new(cluster: &str, group: &str, key: PairKey) -> Self {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(cluster.as_bytes());
@@ -90,10 +90,7 @@ impl Authenticator {
         context.update(&[0]);
         context.update(group.as_bytes());
         let digest = context.finish();
-        let cluster = digest
-            .as_ref()
-            .first_chunk::<8>()
-            .map_or(0, |bytes| u64::from_be_bytes(*bytes));
+        let cluster = crate::bytes::array(digest.as_ref(), 0).map_or(0, u64::from_be_bytes);
         Self { cluster, key }
     }
 

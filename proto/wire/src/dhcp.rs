@@ -175,23 +175,16 @@ impl Message {
         out.extend(self.xid.to_be_bytes());
         out.extend(self.secs.to_be_bytes());
         out.extend((u16::from(self.broadcast) * BROADCAST).to_be_bytes());
-        out.extend(
-            [self.ciaddr, self.yiaddr, self.siaddr, self.giaddr]
-                .iter()
-                .flat_map(Ipv4Addr::octets),
-        );
+        for address in [self.ciaddr, self.yiaddr, self.siaddr, self.giaddr] {
+            out.extend(address.octets());
+        }
         out.extend(self.chaddr.0);
         out.extend([0; 10]);
         out.extend(self.sname);
         out.extend(self.file);
         out.extend(COOKIE);
         let mut options: Vec<_> = self.options.iter().collect();
-        options.sort_by_key(|(code, _)| {
-            (
-                **code != option::MESSAGE_TYPE,
-                **code == option::RELAY_AGENT,
-            )
-        });
+        options.sort_by_key(|&(&it, _)| (it != option::MESSAGE_TYPE, it == option::RELAY_AGENT));
         for (code, value) in options {
             if value.is_empty() {
                 out.extend([*code, 0]);

@@ -2,13 +2,14 @@
 //! the session.
 //!
 //! ```text
-//!  0xf3 │ node 1 │ cluster 8 │ life 4 │ number 8 │ interface 2 │ offload 10 │ an Ethernet frame
-//!  0xf4 │ node 1 │ cluster 8 │ life 4 │ number 8 │ hears 1 │ wanted: count 1, interfaces 2 each │ lent: the same
+//!  0xf3 │ node 1 │ cluster 8 │ incarnation 4 │ number 8 │ interface 2 │ offload 10 │ an Ethernet frame
+//!  0xf4 │ node 1 │ cluster 8 │ incarnation 4 │ number 8 │ receives peer 1 │ requested │ offered
+//!         each list: count 1 │ count × interface 2
 //!  0xf5 │ as 0xf3: a frame for the owner of its session
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
 //!
-//! Numbers are big-endian. Malformed and reflected messages are rejected whole. Each incarnation (`incarnation`)
+//! Numbers are big-endian. Malformed and reflected messages are rejected whole. Each incarnation
 //! numbers its messages and [`ReplayWindow`] rejects duplicates, which with a key prevents replay.
 
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -148,7 +149,7 @@ impl Codec {
         }
         let (incarnation, body) = take(body)?;
         let (number, body) = take(body)?;
-        let mark = MessageId {
+        let id = MessageId {
             incarnation: u32::from_be_bytes(incarnation),
             number: u64::from_be_bytes(number),
         };
@@ -185,7 +186,7 @@ impl Codec {
             }
             other => return Err(DecodeError::Version(other)),
         };
-        Ok((mark, message))
+        Ok((id, message))
     }
 }
 

@@ -3,14 +3,14 @@
 //! ```text
 //!  version 1 │ node 1 │ state 1 │ priority 1 │ interval µs 4 │ cluster 8 │ boot 8 │ sequence 8
 //!  epoch 8 │ sent at ns 8 │ echo: boot 8, sent at ns 8, held ns 8 │ sources: count 1, each 1+4/16
-//!  lost 2 (only when it is not 0, or something follows)
-//!  parting 1 (only when the sender has released its role, or something follows: then 0 is none)
+//!  penalty 2 (only when it is not 0, or something follows)
+//!  switchover reason 1 (only when the sender has released its role, or something follows: then 0 is none)
 //!  extensions (from cluster version 14; see `types::extensions`)
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
 //! All numbers are big-endian. Anything else is refused as a whole, with a reason that is counted.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use types::extensions::Extensions;
@@ -162,7 +162,8 @@ impl Codec {
         Ok(Datagram {
             node: NodeId(non_zero(node, "node")?),
             state,
-            priority: check_priority(priority)?,
+            // RFC 9568 §5.2.4 reserves 0. An address owner that has gained a peer sends 255 until it restarts.
+            priority: non_zero(priority, "priority")?,
             penalty,
             switchover_reason,
             epoch: Epoch(epoch),
@@ -226,15 +227,6 @@ const fn decode_reason(number: u8) -> Result<SwitchoverReason, DecodeError> {
     })
 }
 
-/// Rejects priority 0, which RFC 9568 §5.2.4 reserves for resigning. An address owner that has gained a peer sends 255
-/// until it restarts.
-const fn check_priority(priority: u8) -> Result<u8, DecodeError> {
-    match priority {
-        0 => Err(DecodeError::Field("priority")),
-        1..=255 => Ok(priority),
-    }
-}
-
 fn non_zero<T: PartialEq + Default>(value: T, field: &'static str) -> Result<T, DecodeError> {
     if value == T::default() {
         Err(DecodeError::Field(field))
@@ -267,12 +259,8 @@ impl Reader<'_> {
 
     fn address(&mut self) -> Result<IpAddr, DecodeError> {
         match self.array()? {
-            [4] => self
-                .array()
-                .map(|octets| Ipv4Addr::from_octets(octets).into()),
-            [6] => self
-                .array()
-                .map(|octets| Ipv6Addr::from_octets(octets).into()),
+            [4] => self.array::<4>().map(IpAddr::from),
+            [6] => self.array::<16>().map(IpAddr::from),
             [_] => Err(DecodeError::Field("source")),
         }
     }

@@ -144,33 +144,16 @@ impl Outgoing {
     /// Appends a header for `payload_len` bytes. The DF bit is set, so the identification may be zero (RFC 6864 §4.1).
     pub(crate) fn write(&self, payload_len: u16, out: &mut Vec<u8>) {
         let [length_high, length_low] = payload_len.saturating_add(20).to_be_bytes();
-        let [a, b, c, d] = self.src.octets();
-        let [e, f, g, h] = self.dst.octets();
-        let mut header = [
-            0x45,
-            self.tos,
-            length_high,
-            length_low,
-            0,
-            0,
-            0x40,
-            0,
-            self.ttl,
-            self.protocol.0,
-            0,
-            0,
-            a,
-            b,
-            c,
-            d,
-            e,
-            f,
-            g,
-            h,
+        let mut words = [
+            [0x45, self.tos, length_high, length_low],
+            [0, 0, 0x40, 0],
+            [self.ttl, self.protocol.0, 0, 0],
+            self.src.octets(),
+            self.dst.octets(),
         ];
-        let checksum = Sum::new().bytes(&header).checksum();
-        [header[10], header[11]] = checksum.to_be_bytes();
-        out.extend_from_slice(&header);
+        let checksum = Sum::new().bytes(words.as_flattened()).checksum();
+        [words[2][2], words[2][3]] = checksum.to_be_bytes();
+        out.extend_from_slice(words.as_flattened());
     }
 }
 

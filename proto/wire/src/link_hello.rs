@@ -112,10 +112,8 @@ fn read_hosts(bytes: &mut &[u8]) -> Option<Vec<(Giid, IpAddr)>> {
     let count = usize::from(*bytes.split_off_first()?);
     let (entries, _) = bytes.split_off(..count * ENTRY_LEN)?.as_chunks();
     let host = |&[high, low, ip @ ..]: &[u8; ENTRY_LEN]| {
-        (
-            Giid(u16::from_be_bytes([high, low])),
-            Ipv6Addr::from(ip).to_canonical(),
-        )
+        let interface = Giid(u16::from_be_bytes([high, low]));
+        (interface, Ipv6Addr::from(ip).to_canonical())
     };
     Some(entries.iter().take(MAX_HOSTS).map(host).collect())
 }

@@ -33,25 +33,15 @@ pub fn is_query(frame: &[u8], packet: &IpPacket) -> bool {
 
 /// Writes an IGMP report for `group`. `source` may be 0.0.0.0 (RFC 4541 §2.1.1).
 pub fn igmp_report(out: &mut Vec<u8>, mac: MacAddr, source: Ipv4Addr, group: Ipv4Addr) {
-    write_frame(
-        out,
-        mac,
-        (source.into(), group.into()),
-        [IGMP_REPORT, 0],
-        &group.octets(),
-    );
+    let ends = (source.into(), group.into());
+    write_frame(out, mac, ends, [IGMP_REPORT, 0], &group.octets());
 }
 
 /// Writes an MLD report for `group`, from the link-local address of `mac`.
 pub fn mld_report(out: &mut Vec<u8>, mac: MacAddr, group: Ipv6Addr) {
     let body = [[0; 4].as_slice(), &group.octets()].concat();
-    write_frame(
-        out,
-        mac,
-        (mac.link_local().into(), group.into()),
-        [MLD_REPORT, 0],
-        &body,
-    );
+    let ends = (mac.link_local().into(), group.into());
+    write_frame(out, mac, ends, [MLD_REPORT, 0], &body);
 }
 
 /// Writes a message with a TTL of 1 and the Router Alert option. Its checksum lies between `head` and `body`.
@@ -66,14 +56,14 @@ fn write_frame(
     const ROUTER_ALERT_V6: [u8; 8] = [Protocol::ICMPV6.0, 0, 5, 2, 0, 0, 1, 0];
     let length = u16::try_from(4 + body.len()).unwrap_or(u16::MAX);
     out.clear();
+    let link_header = |dst, ether_type| ethernet::Header {
+        dst,
+        src: mac,
+        ether_type,
+    };
     let pseudo = match ends {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {
-            ethernet::Header {
-                dst: MacAddr::multicast_v4(dst),
-                src: mac,
-                ether_type: EtherType::IPV4,
-            }
-            .write(out);
+            link_header(MacAddr::multicast_v4(dst), EtherType::IPV4).write(out);
             // Six header words, DF, TTL 1.
             let [high, low] = length.saturating_add(24).to_be_bytes();
             let header = [0x46, 0xc0, high, low, 0, 0, 0x40, 0, 1, Protocol::IGMP.0];
@@ -82,12 +72,7 @@ fn write_frame(
             Sum::new()
         }
         (IpAddr::V6(src), IpAddr::V6(dst)) => {
-            ethernet::Header {
-                dst: MacAddr::multicast_v6(dst),
-                src: mac,
-                ether_type: EtherType::IPV6,
-            }
-            .write(out);
+            link_header(MacAddr::multicast_v6(dst), EtherType::IPV6).write(out);
             ipv6::Outgoing {
                 traffic_class: 0,
                 hop_limit: 1,

@@ -53,24 +53,12 @@ impl GraceLsa {
             Interface::V2(_) => (2, 72),
             Interface::V3(_) => (3, 56),
         };
-        let head = [
-            [version, UPDATE, 0, len],
-            self.router_id.octets(),
-            self.area.octets(),
-        ]
-        .concat();
+        let (router, area) = (self.router_id.octets(), self.area.octets());
+        let head = [[version, UPDATE, 0, len], router, area].concat();
         let body = [1_u32.to_be_bytes().to_vec(), self.encode()].concat();
         let checksum = |kind: u16| {
-            [
-                Sum::new()
-                    .bytes(&head)
-                    .word(kind)
-                    .bytes(&body)
-                    .checksum()
-                    .to_be_bytes(),
-                kind.to_be_bytes(),
-            ]
-            .concat()
+            let sum = Sum::new().bytes(&head).word(kind).bytes(&body);
+            [sum.checksum().to_be_bytes(), kind.to_be_bytes()].concat()
         };
         let fields = match (self.interface, authentication) {
             (Interface::V3(_), _) => vec![0; 4],

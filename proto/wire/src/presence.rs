@@ -140,8 +140,8 @@ pub fn connect(
     (via, host): (MacAddr, IpAddr),
     (port, number): (u16, u64),
 ) -> Result<(), FamilyMismatch> {
-    let (caller, sequence) = port_and_sequence(number);
-    let ports = (caller, port);
+    let (src_port, sequence) = port_and_sequence(number);
+    let ports = (src_port, port);
     build::tcp_syn(out, (mac, asker), (via, host), ports, sequence).ok_or(FamilyMismatch {
         asker,
         target: host,
@@ -150,11 +150,12 @@ pub fn connect(
 
 /// The source port and initial sequence number of the TCP probe with this `number`.
 fn port_and_sequence(number: u64) -> (u16, u32) {
-    let callers = u64::from(PROBE_SOURCE_PORTS.end() - PROBE_SOURCE_PORTS.start()) + 1;
-    let caller = PROBE_SOURCE_PORTS.start() + u16::try_from(number % callers).unwrap_or_default();
+    let port_count = u64::from(PROBE_SOURCE_PORTS.end() - PROBE_SOURCE_PORTS.start()) + 1;
+    let src_port =
+        PROBE_SOURCE_PORTS.start() + u16::try_from(number % port_count).unwrap_or_default();
     // Spread the sequence numbers, so that each is far from the previous one of the same port.
     let sequence = u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default();
-    (caller, sequence.wrapping_mul(0x0100_0193))
+    (src_port, sequence.wrapping_mul(0x0100_0193))
 }
 
 /// Whether `frame` is a SYN-ACK from `host` to `asker`. If so, writes the TCP reset that aborts the connection into

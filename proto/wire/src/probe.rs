@@ -32,24 +32,24 @@ pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
     let [unheard, received] = MARKS;
     let mark = if probe.hears_us { received } else { unheard };
     let [.., high, middle, low, node] = Probe::truncate_epoch(probe.epoch).0.to_be_bytes();
-    let ours = [mark, probe.links_down, high, middle, low, node];
+    let payload = [mark, probe.links_down, high, middle, low, node];
     match address {
         IpAddr::V4(ip) => {
             let target = arp::Station {
-                mac: MacAddr(ours),
+                mac: MacAddr(payload),
                 ip,
             };
             build::arp_probe(out, mac, target);
         }
         IpAddr::V6(ip) => {
-            build::duplicate_probe(out, mac, ip, &[&NONCE_PREFIX[..], &ours].concat());
+            build::duplicate_probe(out, mac, ip, &[&NONCE_PREFIX[..], &payload].concat());
         }
     }
 }
 
 /// Parses a conflict probe into the probed address and its content; `None` for any other frame.
 pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
-    let (address, ours) = match packet::parse(frame).ok()? {
+    let (address, payload) = match packet::parse(frame).ok()? {
         Frame::Arp(packet) => {
             let asks = packet.operation == arp::Operation::Request;
             (asks && packet.sender.ip == Ipv4Addr::UNSPECIFIED)
@@ -63,11 +63,11 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
             let message = frame.get(packet.layout.l4..packet.layout.end)?;
             let (before, nonce) = message.split_at_checked(NONCE_OFFSET)?;
             let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::NONCE, 2]);
-            let ours = nonce.strip_prefix(&NONCE_PREFIX).filter(|_| is_probe)?;
-            (target.into(), ours.try_into().ok()?)
+            let payload = nonce.strip_prefix(&NONCE_PREFIX).filter(|_| is_probe)?;
+            (target.into(), payload.try_into().ok()?)
         }
     };
-    let [mark, links_down, high, middle, low, node] = ours;
+    let [mark, links_down, high, middle, low, node] = payload;
     let probe = Probe {
         epoch: Epoch(u32::from_be_bytes([high, middle, low, node]).into()),
         links_down,

@@ -81,15 +81,12 @@ impl<'a> Block<'a> {
         let header_len = usize::from(first & 0x0fff);
         let end =
             header_len + usize::from(be16(payload, PAYLOAD_LEN_OFFSET).ok_or(Invalid::Length)?);
-        let parts = || {
-            Some((
-                payload.get(BASE_LEN..header_len)?,
-                payload.get(header_len..end)?,
-            ))
+        let parts = payload
+            .get(BASE_LEN..header_len)
+            .zip(payload.get(header_len..end));
+        let Some((header, attributes)) = parts.filter(|_| end <= MAX_METADATA_LEN) else {
+            return Err(Invalid::Length);
         };
-        let (header, attributes) = parts()
-            .filter(|_| end <= MAX_METADATA_LEN)
-            .ok_or(Invalid::Length)?;
         Ok(Self {
             header: Header::read(header)?,
             attributes,
@@ -112,12 +109,8 @@ pub fn is_hello(frame: &[u8]) -> bool {
     let is_to_peers = ip
         .flow_key()
         .is_some_and(|it| (it.protocol, it.dst.port) == (Protocol::UDP, PORT));
-    is_to_peers
-        && ip
-            .split(frame)
-            .1
-            .get(crate::bfd::LEN..)
-            .is_some_and(has_cookie)
+    let after_bfd = || ip.split(frame).1.get(crate::bfd::LEN..);
+    is_to_peers && after_bfd().is_some_and(has_cookie)
 }
 
 /// Appends metadata to `out`. If `cipher` gives a key and an unpredictable IV, the attributes are encrypted.

@@ -79,9 +79,9 @@ impl fmt::Display for TcpFlags {
             (Self::ACK, "A"),
             (Self::URG, "U"),
         ];
-        for (flag, message) in letters {
+        for (flag, letter) in letters {
             if self.has(flag) {
-                f.write_str(message)?;
+                f.write_str(letter)?;
             }
         }
         Ok(())

@@ -145,22 +145,15 @@ pub fn parse_v6(
         return Err(ReceiveError::Checksum);
     }
     let header = checked.header(configured)?;
-    let addresses: Vec<_> = checked
-        .addresses
-        .iter()
-        .copied()
-        .map(Ipv6Addr::from_octets)
-        .collect();
+    let addresses = checked.addresses.iter().copied().map(Ipv6Addr::from_octets);
+    let addresses: Vec<_> = addresses.collect();
     match addresses.first() {
         Some(first) if !first.is_unicast_link_local() => Err(ReceiveError::NotLinkLocal(*first)),
-        Some(_) | None => {
-            let checksum_form = ChecksumForm::PseudoHeader;
-            Ok(Advertisement {
-                header,
-                addresses,
-                checksum_form,
-            })
-        }
+        Some(_) | None => Ok(Advertisement {
+            header,
+            addresses,
+            checksum_form: ChecksumForm::PseudoHeader,
+        }),
     }
 }
 

@@ -84,12 +84,9 @@ impl Authority {
         let key = KeyPair::from_pkcs8_pem_and_sign_algo(key, &PKCS_ECDSA_P256_SHA256)
             .map_err(AuthorityError::Key)?;
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        CertifiedKey::from_der(
-            vec![certificate.der().clone()],
-            private,
-            &default_provider(),
-        )
-        .map_err(|_| AuthorityError::Mismatch(certificate.fingerprint()))?;
+        let chain = vec![certificate.der().clone()];
+        CertifiedKey::from_der(chain, private, &default_provider())
+            .map_err(|_| AuthorityError::Mismatch(certificate.fingerprint()))?;
         Ok(Self {
             issuer: Issuer::new(issuer_params(&cluster), key),
             cluster,

@@ -44,20 +44,13 @@ impl Certificate {
 
     /// Encodes the certificate as PEM.
     pub fn to_pem(&self) -> String {
-        let text = data_encoding::BASE64.encode(&self.der);
         let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
-        // The text is ASCII, so every byte is a character.
-        for (place, character) in (1..).zip(text.chars()) {
-            pem.push(character);
-            if place % 64 == 0 {
-                pem.push('\n');
-            }
-        }
-        if !pem.ends_with('\n') {
+        // 48 bytes make a line of 64 characters.
+        for line in self.der.chunks(48) {
+            data_encoding::BASE64.encode_append(line, &mut pem);
             pem.push('\n');
         }
-        pem.push_str("-----END CERTIFICATE-----\n");
-        pem
+        pem + "-----END CERTIFICATE-----\n"
     }
 
     /// The SHA-256 hash of the DER encoding, by which members identify the certificate.

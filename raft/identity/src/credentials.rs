@@ -169,7 +169,6 @@ pub(crate) fn client_builder(
     ClientConfig::builder_with_provider(Arc::clone(provider)).with_protocol_versions(&[&TLS13])
 }
 
-/// Builds a rustls trust store from the CA certificates.
 pub(crate) fn root_store(authorities: &[Certificate]) -> Result<RootCertStore, rustls::Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {

@@ -25,8 +25,7 @@ pub fn random<const N: usize>() -> Option<[u8; N]> {
 /// newline. Returns `None` if the system's random number generator fails.
 pub fn generate_heartbeat_key() -> Option<String> {
     let key: [u8; 32] = random()?;
-    let digits = key.iter().map(|byte| format!("{byte:02x}"));
-    Some(digits.chain(["\n".to_owned()]).collect())
+    Some(data_encoding::HEXLOWER.encode(&key) + "\n")
 }
 
 #[cfg(test)]

@@ -56,10 +56,8 @@ impl MemberKey {
     /// Creates a certificate request for `subject`, signed with this key.
     pub fn request(&self, subject: &Subject) -> Result<CertificateRequest, KeyError> {
         let public_key = self.0.public_key_raw().to_vec();
-        let signature = self
-            .0
-            .sign(&signed_message(subject, &public_key))
-            .map_err(KeyError::Sign)?;
+        let message = signed_message(subject, &public_key);
+        let signature = self.0.sign(&message).map_err(KeyError::Sign)?;
         Ok(CertificateRequest {
             public_key,
             signature,
@@ -116,16 +114,9 @@ impl PublicKeyData for VerifiedKey {
 
 /// Builds the message that a certificate request signs. NUL bytes separate the fields; names cannot contain one.
 fn signed_message(subject: &Subject, public_key: &[u8]) -> Vec<u8> {
-    [
-        SIGNATURE_CONTEXT,
-        &[0],
-        subject.cluster.as_str().as_bytes(),
-        &[0],
-        subject.member.as_str().as_bytes(),
-        &[0],
-        public_key,
-    ]
-    .concat()
+    let cluster = subject.cluster.as_str().as_bytes();
+    let member = subject.member.as_str().as_bytes();
+    [SIGNATURE_CONTEXT, cluster, member, public_key].join(&0)
 }
 
 #[cfg(test)]

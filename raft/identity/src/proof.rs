@@ -48,13 +48,9 @@ impl Proof {
             .issue((&node.member, MemberKind::Node), &request, UNLIMITED)
             .ok()?;
         let key = PrivatePkcs8KeyDer::from(key.0.serialize_der());
-        CertifiedKey::from_der(
-            vec![certificate.der().clone()],
-            key.into(),
-            &default_provider(),
-        )
-        .ok()
-        .map(Self)
+        let chain = vec![certificate.der().clone()];
+        let certified = CertifiedKey::from_der(chain, key.into(), &default_provider());
+        certified.ok().map(Self)
     }
 }
 
@@ -99,24 +95,17 @@ impl Chains {
     }
 
     fn choose(&self, wants_proof: bool) -> Arc<CertifiedKey> {
-        Arc::clone(
-            self.with_proof
-                .as_ref()
-                .filter(|_| wants_proof)
-                .unwrap_or(&self.plain),
-        )
+        let with_proof = self.with_proof.as_ref().filter(|_| wants_proof);
+        Arc::clone(with_proof.unwrap_or(&self.plain))
     }
 }
 
 impl ResolvesServerCert for Chains {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(
-            self.choose(
-                hello
-                    .alpn()
-                    .is_some_and(|mut names| names.any(|it| it == ALPN)),
-            ),
-        )
+        let wants_proof = hello
+            .alpn()
+            .is_some_and(|mut names| names.any(|it| it == ALPN));
+        Some(self.choose(wants_proof))
     }
 }
 

@@ -116,7 +116,6 @@ impl Subject {
         format!("{}.{}.{ZONE}", self.member, self.cluster)
     }
 
-    /// The member's DNS name as a rustls `ServerName`.
     pub(crate) fn server_name(&self) -> Option<ServerName<'static>> {
         ServerName::try_from(self.full_name()).ok()
     }

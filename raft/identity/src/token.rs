@@ -14,7 +14,6 @@ use types::{Fingerprint, MemberKind};
 use crate::digest::{fingerprint, random};
 use crate::subject::Label;
 
-/// The prefix of every token's text form.
 const PREFIX: &str = "tandem";
 /// The token format version that this build writes and reads.
 const VERSION: &str = "1";
@@ -154,11 +153,8 @@ impl Token {
         let bytes = BASE32_NOPAD
             .decode(body.to_ascii_uppercase().as_bytes())
             .map_err(|_| TokenError::Checksum)?;
-        let (content, checksum) = bytes
-            .len()
-            .checked_sub(CHECKSUM_BYTES)
-            .and_then(|place| bytes.split_at_checked(place))
-            .ok_or(TokenError::Checksum)?;
+        let split = bytes.split_last_chunk::<CHECKSUM_BYTES>();
+        let (content, checksum) = split.ok_or(TokenError::Checksum)?;
         if !fingerprint(content).0.starts_with(checksum) {
             return Err(TokenError::Checksum);
         }

@@ -6,38 +6,33 @@ use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::group::GroupName;
 use crate::peers::local::LocalState;
-use crate::plan::GroupTiming;
 
 /// Builds the openraft configuration of `group` from this member's timers and limits.
 pub(crate) fn raft_config(group: GroupName, local: &LocalState) -> Result<Config, ConfigError> {
     let timing = local.timing.of(group);
-    let log = match group {
+    let interval = match group {
         GroupName::Control => local.limits.control_snapshot_interval,
         GroupName::State => u64::MAX,
     }
     .min(local.limits.snapshot_interval);
-    let GroupTiming {
-        heartbeat,
-        election_min,
-        election_max,
-    } = timing;
+
     Config {
         cluster_name: local.cluster_id.clone(),
-        heartbeat_interval: millis(heartbeat),
-        election_timeout_min: millis(election_min),
-        election_timeout_max: millis(election_max),
+        heartbeat_interval: millis(timing.heartbeat),
+        election_timeout_min: millis(timing.election_min),
+        election_timeout_max: millis(timing.election_max),
         heartbeat_min_interval: Some(0),
         enable_pre_vote: Some(true),
         // A restarted leader would campaign at once, without a pre-vote.
         enable_leader_restore: Some(false),
         max_payload_entries: max_entries_per_message(group),
         api_batch_capacity: Some(4_096),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(log),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(interval),
         // Lets a follower that lags slightly catch up without a snapshot.
-        max_in_snapshot_log_to_keep: log / 4,
-        purge_batch_size: (log / 16).max(1),
+        max_in_snapshot_log_to_keep: interval / 4,
+        purge_batch_size: (interval / 16).max(1),
         // Must exceed the snapshot interval, or a snapshot would not help a lagging follower.
-        replication_lag_threshold: 2 * log,
+        replication_lag_threshold: 2 * interval,
         install_snapshot_timeout: 30_000,
         // After an undetected restore from backup (see `store::recovery`), a follower lacks entries that it
         // acknowledged. Resend them; otherwise the leader would stop, or never replicate to that follower again.

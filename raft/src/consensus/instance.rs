@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use raft_state::Incarnation;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
-use types::NodeId;
+use types::{Instant, NodeId};
 
 use super::commit_stall::CommitStall;
 use super::config::raft_config;
@@ -30,17 +30,14 @@ const LOG_CONFLICT_MESSAGE: &str = "the leader's log conflicts with entries comm
 pub(crate) struct RaftInstance<G: Group> {
     pub(crate) raft: RaftHandle<G>,
     pub(crate) log: LogStore<G>,
-    /// The Raft node ID of this instance.
     pub(crate) id: MemberId,
     /// The group's generation, encoded as in the RPC header.
     pub(crate) generation: u64,
-    /// Blocks new proposals while the group is frozen.
     pub(crate) gate: ProposalGate,
     /// Whether the store held a log or snapshot at startup. openraft's metrics show that only after a delay, during
     /// which the instance must not appear empty.
     pub(crate) started_with_data: bool,
     pub(crate) local: Arc<LocalState>,
-    /// Tracks a leader whose log conflicts with locally committed entries.
     pub(crate) log_conflict: Arc<Mutex<LogConflict<Vote<G>>>>,
     pub(crate) commit_stall: Arc<Mutex<CommitStall>>,
 }
@@ -70,11 +67,8 @@ impl<G: Group> RaftInstance<G> {
         started_with_data: bool,
     ) -> Result<Self, String> {
         let local = Arc::clone(&clients.local);
-        let (id, generation, witness_order) = (
-            clients.id,
-            clients.generation,
-            clients.witness_order.clone(),
-        );
+        let (id, generation) = (clients.id, clients.generation);
+        let witness_order = clients.witness_order.clone();
         let config = raft_config(G::NAME, &local).map_err(|error| error.to_string())?;
         local.quiet.reset(G::NAME);
         let leadership = Leadership::<G>::default();
@@ -102,7 +96,6 @@ impl<G: Group> RaftInstance<G> {
         })
     }
 
-    /// The committed Raft membership.
     pub(crate) fn committed_membership(&self) -> StoredMembership<G> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -162,10 +155,8 @@ impl<G: Group> RaftInstance<G> {
     pub(crate) fn has_quorum_alone(&self) -> bool {
         let newest = self.newest_membership();
         let voters = newest.membership().voter_ids();
-        let others = voters.filter_map(MemberId::from_u64);
-        let others = others
-            .map(|id| id.node)
-            .filter(|node| *node != self.id.node);
+        let nodes = voters.filter_map(MemberId::from_u64).map(|id| id.node);
+        let others = nodes.filter(|node| *node != self.id.node);
         self.may_have_voted() && self.has_quorum_without(&others.collect())
     }
 
@@ -196,7 +187,6 @@ impl<G: Group> RaftInstance<G> {
         leader.and_then(MemberId::from_u64)
     }
 
-    /// The index of the last applied log entry.
     pub(crate) fn applied(&self) -> Option<u64> {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         applied.as_ref().map(LogId::<G>::index)
@@ -265,8 +255,8 @@ impl<G: Group> RaftInstance<G> {
     /// only the followers have synced.
     pub(crate) fn synced_commit_index(&self, committed: u64) -> Option<u64> {
         let term = self.raft.metrics().borrow_watched().current_term;
-        let (of, index) = self.log.synced_position();
-        (self.raft.is_leader() && of == term).then_some(index.min(committed))
+        let (synced_term, index) = self.log.synced_position();
+        (self.raft.is_leader() && synced_term == term).then_some(index.min(committed))
     }
 
     /// Whether the leader with this `vote` is still current, that is, this instance has no higher vote.
@@ -277,13 +267,15 @@ impl<G: Group> RaftInstance<G> {
     /// Records that the leader with `vote` sent an entry that conflicts with the committed entry at `index`. Logs an
     /// error once per leader; the caller rejects the message.
     pub(crate) fn record_log_conflict(&self, vote: Vote<G>, index: u64) {
-        if self
-            .log_conflict
-            .lock()
-            .record(vote, self.local.clock.now())
-        {
+        let now = self.local.clock.now();
+        if self.log_conflict.lock().record(vote, now) {
             tracing::error!(group = %G::NAME, index, "{LOG_CONFLICT_MESSAGE}");
         }
+    }
+
+    /// Whether the log of the leader with `vote` persistently conflicts with locally committed entries.
+    pub(crate) fn has_log_conflict(&self, vote: &Vote<G>, now: Instant) -> bool {
+        self.log_conflict.lock().is_persistent(vote, now)
     }
 
     /// Waits until the instance stops, and returns the reason. Cancel safe.

@@ -33,30 +33,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Submits commands to the leader of one Raft group, local or remote.
+#[derive(Clone)]
 pub(crate) struct Proposer<G: Group> {
     pub(crate) local: Arc<LocalState>,
     pub(crate) peers: Peers,
     pub(crate) slot: Arc<InstanceSlot<G>>,
-}
-
-impl<G: Group> Clone for Proposer<G> {
-    fn clone(&self) -> Self {
-        Self {
-            local: Arc::clone(&self.local),
-            peers: self.peers.clone(),
-            slot: Arc::clone(&self.slot),
-        }
-    }
-}
-
-enum AttemptResult<O> {
-    Done(O),
-    /// The command was not appended to the log.
-    NotProposed,
-    /// The command may have been appended, and may still commit.
-    Unknown,
-    /// The leader does not accept proposals at present.
-    Frozen,
 }
 
 impl<G: Group> Proposer<G> {
@@ -87,33 +68,18 @@ impl<G: Group> Proposer<G> {
         command: &G::Command,
         started: Instant,
     ) -> Result<G::Outcome, ProposeError> {
-        let timeout = self.local.timing.propose_timeout;
+        let (group, timeout) = (G::NAME, self.local.timing.propose_timeout);
         let mut unanswered_attempts = UnansweredAttempts::default();
         loop {
             let waited = self.local.clock.now() - started;
-            let unanswered = ProposeError::Unknown {
-                group: G::NAME,
-                waited,
+            let unanswered = ProposeError::Unknown { group, waited };
+            let failure = match self.slot.stopped() {
+                Some(reason) => Some(ProposeError::Stopped { group, reason }),
+                None => (waited >= timeout).then_some(ProposeError::NoLeader { group, waited }),
             };
-            if let Some(reason) = self.slot.stopped() {
-                return Err(if unanswered_attempts.exists() {
-                    unanswered
-                } else {
-                    ProposeError::Stopped {
-                        group: G::NAME,
-                        reason,
-                    }
-                });
-            }
-            if waited >= timeout {
-                return Err(if unanswered_attempts.exists() {
-                    unanswered
-                } else {
-                    ProposeError::NoLeader {
-                        group: G::NAME,
-                        waited,
-                    }
-                });
+            if let Some(failure) = failure {
+                let may_commit = unanswered_attempts.exists();
+                return Err(if may_commit { unanswered } else { failure });
             }
             let Some((running, leader)) = self.leader() else {
                 tokio::time::sleep(RETRY_INTERVAL).await;
@@ -121,8 +87,8 @@ impl<G: Group> Proposer<G> {
             };
             let left = timeout.saturating_sub(waited);
             let generation = running.generation;
-            match self.attempt((&running, leader), command, left).await {
-                AttemptResult::Done(outcome) => {
+            match self.attempt(&running, leader, command, left).await {
+                ProposeReply::Done(outcome) => {
                     let conclusion =
                         unanswered_attempts.conclude::<G>(generation, command, &outcome);
                     let is_known = self
@@ -130,16 +96,16 @@ impl<G: Group> Proposer<G> {
                         .await;
                     return is_known.then_some(outcome).ok_or(unanswered);
                 }
-                AttemptResult::NotProposed => {}
+                ProposeReply::NotLeader(_) => {}
                 #[cfg(feature = "mutants")]
-                AttemptResult::Unknown
+                ProposeReply::Unknown
                     if crate::mutants::is_enabled(crate::mutants::Mutant::UnknownAsFailed) => {}
-                AttemptResult::Unknown => {
+                ProposeReply::Unknown => {
                     unanswered_attempts.0.insert(generation);
                 }
                 // A leader may have received an earlier attempt, so the outcome is still unknown.
-                AttemptResult::Frozen if unanswered_attempts.exists() => {}
-                AttemptResult::Frozen => return Err(ProposeError::Frozen { group: G::NAME }),
+                ProposeReply::Frozen if unanswered_attempts.exists() => {}
+                ProposeReply::Frozen => return Err(ProposeError::Frozen { group }),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -178,7 +144,6 @@ impl<G: Group> Proposer<G> {
         true
     }
 
-    /// The local instance and its current leader, if both exist.
     fn leader(&self) -> Option<(RaftInstance<G>, MemberId)> {
         let running = self.slot.running()?;
         let leader = running.leader()?;
@@ -187,30 +152,24 @@ impl<G: Group> Proposer<G> {
 
     async fn attempt(
         &self,
-        (running, leader): (&RaftInstance<G>, MemberId),
+        running: &RaftInstance<G>,
+        leader: MemberId,
         command: &G::Command,
         left: Duration,
-    ) -> AttemptResult<G::Outcome> {
+    ) -> ProposeReply<G::Outcome> {
         let timeout = left.min(ATTEMPT_TIMEOUT);
         let reply = if leader == running.id {
-            tokio::time::timeout(
-                timeout,
-                propose_locally(&self.local, running, command.clone()),
-            )
-            .await
-            .map_or(RpcOutcome::Unknown, RpcOutcome::Replied)
+            let proposal = propose_locally(&self.local, running, command.clone());
+            let reply = tokio::time::timeout(timeout, proposal).await;
+            reply.map_or(RpcOutcome::Unknown, RpcOutcome::Replied)
         } else {
             forward_proposal::<G>(&self.clients(running), leader, command, timeout).await
         };
         match reply {
-            RpcOutcome::Replied(ProposeReply::Done(outcome)) => AttemptResult::Done(outcome),
-            RpcOutcome::Replied(ProposeReply::NotLeader(_)) | RpcOutcome::Refused => {
-                AttemptResult::NotProposed
-            }
-            RpcOutcome::Replied(ProposeReply::Unknown) | RpcOutcome::Unknown => {
-                AttemptResult::Unknown
-            }
-            RpcOutcome::Replied(ProposeReply::Frozen) => AttemptResult::Frozen,
+            RpcOutcome::Replied(reply) => reply,
+            // The command was not appended, as with any member that does not lead.
+            RpcOutcome::Refused => ProposeReply::NotLeader(None),
+            RpcOutcome::Unknown => ProposeReply::Unknown,
         }
     }
 
@@ -235,13 +194,8 @@ type Proposal<G> = (
 );
 
 /// Passes proposals from other runtimes to the Raft runtime.
+#[derive(Clone)]
 pub(crate) struct ProposalQueue<G: Group>(mpsc::Sender<Proposal<G>>);
-
-impl<G: Group> Clone for ProposalQueue<G> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
 
 impl<G: Group> ProposalQueue<G> {
     pub(crate) fn new() -> (Self, mpsc::Receiver<Proposal<G>>) {
@@ -255,10 +209,8 @@ impl<G: Group> ProposalQueue<G> {
             reason: "this member is shutting down".to_owned(),
         };
         let (reply, outcome) = oneshot::channel();
-        self.0
-            .send((command, Span::current(), reply))
-            .await
-            .map_err(|_| stopped())?;
+        let proposal = (command, Span::current(), reply);
+        self.0.send(proposal).await.map_err(|_| stopped())?;
         // The proposal was queued and got no reply, so it may have been appended.
         outcome.await.unwrap_or(Err(ProposeError::Unknown {
             group: G::NAME,
@@ -286,7 +238,6 @@ pub(crate) async fn serve_proposals<G: Group>(
                 let proposer = proposer.clone();
                 working.spawn(async move {
                     let outcome = proposer.propose(&command).instrument(span).await;
-                    // The caller may have stopped waiting.
                     let _caller_gone = reply.send(outcome);
                 });
             }

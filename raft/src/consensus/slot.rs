@@ -22,6 +22,7 @@ const WITNESS_CONFLICT_MESSAGE: &str = "it has log entries that the leader lacks
  both nodes follow that leader, remove it and let it join again";
 
 /// Holds the current Raft instance of one group, and the time of the last contact with its leader.
+#[derive(Default)]
 pub(crate) struct InstanceSlot<G: Group> {
     current: watch::Sender<Option<RaftInstance<G>>>,
     stopped: watch::Sender<Option<String>>,
@@ -33,25 +34,11 @@ pub(crate) struct InstanceSlot<G: Group> {
     pub(crate) membership_lock: tokio::sync::Mutex<()>,
 }
 
-impl<G: Group> Default for InstanceSlot<G> {
-    fn default() -> Self {
-        Self {
-            current: watch::Sender::new(None),
-            stopped: watch::Sender::new(None),
-            leader_last_seen: AtomicU64::new(0),
-            leader_commit: AtomicU64::new(0),
-            membership_lock: tokio::sync::Mutex::new(()),
-        }
-    }
-}
-
 impl<G: Group> InstanceSlot<G> {
-    /// The current instance, if one is running.
     pub(crate) fn running(&self) -> Option<RaftInstance<G>> {
         self.current.cloned()
     }
 
-    /// Subscribes to the current instance.
     pub(super) fn subscribe(&self) -> watch::Receiver<Option<RaftInstance<G>>> {
         self.current.subscribe()
     }
@@ -72,12 +59,10 @@ impl<G: Group> InstanceSlot<G> {
         self.set(None);
     }
 
-    /// The reason why the group has stopped on this member, if it has.
     pub(crate) fn stopped(&self) -> Option<String> {
         self.stopped.cloned()
     }
 
-    /// Records a message from the leader at `now`.
     pub(crate) fn record_leader_contact(&self, now: Instant) {
         self.leader_last_seen
             .store(now.as_nanos().max(1), Ordering::Relaxed);
@@ -107,8 +92,7 @@ impl<G: Group> InstanceSlot<G> {
     pub(crate) fn witness_conflict_fault(&self, local: &LocalState) -> Option<String> {
         let running = self.running().filter(|_| local.is_witness())?;
         let vote = running.raft.metrics().borrow_watched().vote;
-        let conflict = running.log_conflict.lock();
-        let is_persistent = conflict.is_persistent(&vote, local.clock.now());
+        let is_persistent = running.has_log_conflict(&vote, local.clock.now());
         is_persistent.then(|| WITNESS_CONFLICT_MESSAGE.to_owned())
     }
 
@@ -142,10 +126,8 @@ impl<G: Group> InstanceSlot<G> {
         let stuck = running.commit_stall.lock().is_stalled(last, applied, now);
         if metrics.state == ServerState::Leader {
             let alone = metrics.membership_config.voter_ids().count() <= 1;
-            let acknowledged = metrics
-                .last_quorum_acked
-                .as_ref()
-                .is_some_and(|at| at.elapsed() < timeout);
+            let acked_at = metrics.last_quorum_acked.as_ref();
+            let acknowledged = acked_at.is_some_and(|at| at.elapsed() < timeout);
             return if (alone || acknowledged || was_quiet) && !stuck {
                 Health::Ok
             } else {
@@ -153,12 +135,7 @@ impl<G: Group> InstanceSlot<G> {
             };
         }
         let last_seen = self.leader_last_seen.load(Ordering::Relaxed);
-        if stuck
-            || running
-                .log_conflict
-                .lock()
-                .is_persistent(&metrics.vote, now)
-        {
+        if stuck || running.has_log_conflict(&metrics.vote, now) {
             Health::NoQuorum
         } else if was_quiet || last_seen != 0 && is_recent(Instant::from_nanos(last_seen)) {
             Health::Ok

@@ -1,7 +1,6 @@
 //! Group status for operators and readiness checks.
 
-mod role;
-
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use super::slot::InstanceSlot;
 use crate::group::{Group, GroupName, MemberId, StoredMembership, stable_voters};
 use crate::peers::local::LocalState;
 use crate::plan::{Member, MemberKind};
-pub use role::MemberRole;
 
 /// The status of one Raft group as seen by this member.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -51,9 +49,7 @@ impl GroupStatus {
     pub fn member(&self, id: NodeId) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.id == id)
     }
-}
 
-impl GroupStatus {
     /// Adds the `fault` of the member `local_id` to the status of a durable group. The health becomes `NoQuorum` unless
     /// a majority of the voters is free of faults.
     pub(crate) fn with_storage_fault(mut self, local_id: NodeId, fault: Option<String>) -> Self {
@@ -61,10 +57,8 @@ impl GroupStatus {
         if let Some(member) = members.find(|member| member.id == local_id) {
             member.fault = fault;
         }
-        let voters = self
-            .members
-            .iter()
-            .filter(|member| member.role == MemberRole::Voter);
+        let members = self.members.iter();
+        let voters = members.filter(|member| member.role == MemberRole::Voter);
         let (all, able) = voters.fold((0, 0), |(all, able), voter| {
             (all + 1, able + usize::from(voter.fault.is_none()))
         });
@@ -109,6 +103,31 @@ pub struct MemberStatus {
     pub clock_skew: Duration,
 }
 
+/// A member's role in a Raft group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum MemberRole {
+    /// The member is a voter.
+    Voter,
+    /// The member is a voter, but reports that the group has stopped on it.
+    Stopped,
+    /// The member receives the log but does not vote yet.
+    Learner,
+    /// The member is not in the Raft membership, or only under a superseded incarnation.
+    Absent,
+}
+
+impl MemberRole {
+    /// The role's name in lower case, for display.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Voter => "voter",
+            Self::Stopped => "stopped",
+            Self::Learner => "learner",
+            Self::Absent => "absent",
+        }
+    }
+}
+
 /// Collects the status of the group in `slot`. A leader that was silent for `timeout` counts as lost.
 pub(crate) fn collect<G: Group>(
     slot: &InstanceSlot<G>,
@@ -135,43 +154,31 @@ pub(crate) fn collect<G: Group>(
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
         (status.generation, status.founder) = decode_generation(G::NAME, running.generation);
-        status.has_log_conflict = running
-            .log_conflict
-            .lock()
-            .is_persistent(&metrics.vote, local.clock.now());
+        status.has_log_conflict = running.has_log_conflict(&metrics.vote, local.clock.now());
         status.term = metrics.current_term;
         status.last_log = slot.last_known_index(metrics.last_log_index);
         status.applied = metrics.last_applied.map_or(0, |id| id.index());
-        status.committed = metrics
-            .cluster_committed
-            .map_or(0, |id| id.index())
-            .max(status.applied);
+        let committed = metrics.cluster_committed.map_or(0, |id| id.index());
+        status.committed = committed.max(status.applied);
         status.leader = metrics
             .current_leader
             .filter(|_| status.health == Health::Ok)
             .and_then(MemberId::from_u64)
             .map(|leader| leader.node);
         if status.leader.is_some() {
-            local
-                .stats
-                .of(G::NAME)
-                .record_leader_term(running.generation, status.term);
+            let mut counters = local.stats.of(G::NAME);
+            counters.record_leader_term(running.generation, status.term);
         }
         for (id, log_id) in metrics.replication.iter().flatten() {
-            known
-                .matched
-                .extend(log_id.map(|log_id| (*id, log_id.index())));
+            let matched = log_id.map(|log_id| (*id, log_id.index()));
+            known.matched.extend(matched);
         }
         known.membership = metrics.committed_membership_config.as_ref().clone();
         known.local_id = Some(running.id);
     }
-    status.members = local
-        .roster
-        .current()
-        .members()
-        .iter()
-        .map(|member| member_status(member, local, &known))
-        .collect();
+    let view = local.roster.current();
+    let status_of = |member| member_status(member, local, &known);
+    status.members = view.members().iter().map(status_of).collect();
     status
 }
 
@@ -180,34 +187,19 @@ pub(crate) fn collect<G: Group>(
 fn decode_generation(group: GroupName, number: u64) -> (u64, Option<NodeId>) {
     match group {
         GroupName::State => (StateGeneration::generation_of(number), None),
-        GroupName::Control => {
-            ClusterGeneration::from_wire(number).map_or((0, None), |cluster_generation| {
-                (
-                    cluster_generation.generation,
-                    Some(cluster_generation.bootstrap_node),
-                )
-            })
-        }
+        GroupName::Control => ClusterGeneration::from_wire(number)
+            .map_or((0, None), |id| (id.generation, Some(id.bootstrap_node))),
     }
 }
 
 /// The local view of one group's Raft membership and replication progress.
+#[derive(Default)]
 struct MembershipView<G: Group> {
     /// The ID of the local instance, if one is running.
     local_id: Option<MemberId>,
     membership: StoredMembership<G>,
-    /// Pairs of Raft node ID and match index.
-    matched: Vec<(u64, u64)>,
-}
-
-impl<G: Group> Default for MembershipView<G> {
-    fn default() -> Self {
-        Self {
-            local_id: None,
-            membership: StoredMembership::<G>::default(),
-            matched: Vec::new(),
-        }
-    }
+    /// The match index by Raft node ID.
+    matched: BTreeMap<u64, u64>,
 }
 
 impl<G: Group> MembershipView<G> {
@@ -233,11 +225,8 @@ fn member_status<G: Group>(
     let mut of_member = voters.into_iter().filter(of_node);
     // While a restarted member rejoins, its previous incarnation may still be a voter.
     let voter = of_member.find(|id| !known.is_superseded(*id, local));
-    let learner = known
-        .membership
-        .membership()
-        .non_write_voter_ids()
-        .find(of_node);
+    let membership = known.membership.membership();
+    let learner = membership.non_write_voter_ids().find(of_node);
     let id = voter.or(learner);
     MemberStatus {
         id: member.id,
@@ -255,11 +244,7 @@ fn member_status<G: Group>(
         last_seen_ago: local.last_seen_ago(member.id),
         acknowledged_ago: id
             .and_then(|id| local.acknowledged.ago((G::NAME, id), local.clock.now())),
-        matched: known
-            .matched
-            .iter()
-            .find(|(of, _)| Some(*of) == id)
-            .map(|(_, index)| *index),
+        matched: id.and_then(|id| known.matched.get(&id).copied()),
         fault: local.fault_of(member.id),
         excessive_rtt: local.excessive_rtt(member.id),
         rejection_reason: local.rejection_of(member.id),
@@ -297,7 +282,7 @@ mod tests {
                 None,
                 Membership::new_with_defaults(vec![voters], []),
             ),
-            matched: Vec::new(),
+            matched: BTreeMap::new(),
         };
         let view = local.roster.current();
         let mut members = view.members().iter();

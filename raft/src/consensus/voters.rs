@@ -15,7 +15,7 @@ use raft_state::Incarnation;
 use super::instance::RaftInstance;
 use super::propose::Proposer;
 use super::slot::InstanceSlot;
-use crate::group::{Group, LogId, MemberId, stable_voters};
+use crate::group::{Group, MemberId, stable_voters};
 use crate::network::{GroupJoinReply, request_group_join};
 use crate::peers::local::LocalState;
 
@@ -121,13 +121,7 @@ async fn add_learner<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> O
     let others = members.non_write_voter_ids().filter(|other| *other != id);
     let stale_learners: BTreeSet<u64> = others.filter(of_its_node).collect();
     if members.get_node(&id).is_some() && stale_learners.is_empty() {
-        let metrics = running.raft.metrics();
-        let applied = metrics
-            .borrow_watched()
-            .last_applied
-            .as_ref()
-            .map(LogId::<G>::index);
-        return applied;
+        return running.applied();
     }
     let change = ChangeMembers::Batch(vec![
         ChangeMembers::RemoveNodes(stale_learners),

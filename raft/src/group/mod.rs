@@ -11,8 +11,9 @@ use core::fmt;
 use core::marker::PhantomData;
 use std::collections::BTreeSet;
 
-use openraft::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
-use openraft::{AppData, AppDataResponse, RaftTypeConfig};
+use openraft::alias::{CommittedLeaderIdOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
+use openraft::storage::Snapshot;
+use openraft::{AppData, AppDataResponse, EntryPayload, RaftTypeConfig};
 use raft_state::{
     Checksum, ClusterState, ControlCommand, ControlOutcome, ControlState, MembersOutcome,
     StateCommand, StateOutcome, Versioned,
@@ -369,7 +370,7 @@ impl<G: Group> RaftTypeConfig for Types<G> {
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Membership = Membership;
     type MembershipEdit = openraft::ChangeMembers<u64, ()>;
-    type Payload = openraft::EntryPayload<G::Command, Membership>;
+    type Payload = EntryPayload<G::Command, Membership>;
     type Entry = openraft::impls::Entry<
         <Self::LeaderId as openraft::vote::RaftLeaderId>::Committed,
         Self::Payload,
@@ -391,26 +392,31 @@ pub(crate) type LogId<G> = LogIdOf<Types<G>>;
 pub(crate) type Vote<G> = VoteOf<Types<G>>;
 pub(crate) type Entry<G> = openraft::alias::EntryOf<Types<G>>;
 pub(crate) type SnapshotMeta<G> = SnapshotMetaOf<Types<G>>;
+pub(crate) type SnapshotOf<G> =
+    Snapshot<CommittedLeaderIdOf<Types<G>>, Membership, <G as Group>::State>;
 pub(crate) type StoredMembership<G> = StoredMembershipOf<Types<G>>;
 
 /// The term and index of a log entry. Positions increase along a log, and an overwritten entry never has a higher
 /// position than its replacement. They can be equal, because one term may have had two leaders.
 pub(crate) type LogPosition = (u64, u64);
 
-/// The term and index of `id`.
+/// The command in `entry`; `None` for a blank entry or a membership change.
+pub(crate) fn command_of<G: Group>(entry: &Entry<G>) -> Option<&G::Command> {
+    match &entry.payload {
+        EntryPayload::Normal(command) => Some(command),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    }
+}
+
 pub(crate) fn position<G: Group>(id: &LogId<G>) -> LogPosition {
     (id.committed_leader_id().term, id.index())
 }
 
 /// The voters that are in every configuration of `membership`, that is, before and after any ongoing membership change.
 pub(crate) fn stable_voters<G: Group>(membership: &StoredMembership<G>) -> BTreeSet<u64> {
-    membership
-        .membership()
-        .get_joint_config()
-        .iter()
-        .cloned()
-        .reduce(|both, config| &both & &config)
-        .unwrap_or_default()
+    let configs = membership.membership().get_joint_config().iter().cloned();
+    let common = configs.reduce(|both, config| &both & &config);
+    common.unwrap_or_default()
 }
 
 /// The size limit of a message between members.

@@ -79,20 +79,16 @@ impl GroupProbe {
         content: AppliedContent,
         state: &G::State,
     ) {
-        let location = self.location::<G>(at);
+        let location = LogLocation {
+            group: self.group,
+            generation: self.generation,
+            index: at.index(),
+            term: at.committed_leader_id().term,
+        };
         self.probe.applied(location, content, G::view(state));
     }
 
     pub(crate) fn replaced<G: Group>(&self, at: &LogId<G>, state: &G::State) {
         self.applied::<G>(at, AppliedContent::Snapshot, state);
-    }
-
-    fn location<G: Group>(&self, at: &LogId<G>) -> LogLocation {
-        LogLocation {
-            group: self.group,
-            generation: self.generation,
-            index: at.index(),
-            term: at.committed_leader_id().term,
-        }
     }
 }

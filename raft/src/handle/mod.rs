@@ -94,10 +94,8 @@ impl Control {
         let stopped = || ForceQuorumError::Stopped("this member is shutting down".to_owned());
         let (done, reply) = oneshot::channel();
         let request = ForceQuorumRequest { reason, by, done };
-        self.force_quorum_requests
-            .send(request)
-            .await
-            .map_err(|_| stopped())?;
+        let sent = self.force_quorum_requests.send(request).await;
+        sent.map_err(|_| stopped())?;
         let cluster_generation = reply.await.unwrap_or_else(|_| Err(stopped()))?;
         // The caller may propose immediately, so wait for the election, which takes one write.
         if let Some(running) = self.slot.running() {
@@ -110,9 +108,8 @@ impl Control {
     /// Whether the other node has lost its store after committing alone in a later cluster generation. It joins this
     /// node only after an operator forces quorum here, which abandons those commits.
     pub fn peer_lost_later_generation(&self) -> bool {
-        let cluster_generation = self.cluster_generation.get().cluster_generation;
-        cluster_generation
-            .is_some_and(|cluster_generation| self.local.peer_lost_data_beyond(cluster_generation))
+        let current = self.cluster_generation.get().cluster_generation;
+        current.is_some_and(|current| self.local.peer_lost_data_beyond(current))
     }
 
     /// This member's Raft statistics for the control group.
@@ -259,9 +256,7 @@ impl StateGroup {
 
     /// The digest of all committed sessions. It is maintained incrementally, so the call is cheap.
     pub fn total_digest(&self) -> ShardDigest {
-        self.hub
-            .applied_state()
-            .with_state(ClusterState::total_digest)
+        self.hub.with_state(ClusterState::total_digest)
     }
 
     /// The [checksum](ClusterState::checksum) as it was after the batch at `index` of this generation's log; `None` unless that
@@ -278,7 +273,6 @@ impl StateGroup {
         let mut ranks = Vec::new();
         for some in shards.chunks(SHARDS_PER_LOCK) {
             self.hub
-                .applied_state()
                 .with_state(|state| ranks.extend(state.ranks_in(some.iter().copied())));
         }
         ranks
@@ -286,14 +280,14 @@ impl StateGroup {
 
     /// Sets the status message for the other node, which is sent outside Raft. Only the latest one is delivered, within
     /// a few tenths of a second. Keep it to tens of kilobytes, once a second.
-    pub fn post_status_message(&self, notice: Vec<u8>) {
-        self.local.status_messages.post(notice.into());
+    pub fn post_status_message(&self, message: Vec<u8>) {
+        self.local.status_messages.post(message.into());
     }
 
     /// The last status message from `node`, and its arrival time.
     pub fn status_message(&self, node: NodeId) -> Option<(Bytes, Instant)> {
-        let (notice, at) = self.local.status_messages.last_from(node)?;
-        Some((notice.content, at))
+        let (message, at) = self.local.status_messages.last_from(node)?;
+        Some((message.content, at))
     }
 
     /// The same channel as [`Control::status_changes`].

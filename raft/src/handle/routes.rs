@@ -22,9 +22,7 @@ const APPLY_POLLS: usize = 100;
 impl StateGroup {
     /// A cheap copy-on-write clone of the committed routes on this member.
     pub fn routes(&self) -> CommittedRoutes {
-        self.hub
-            .applied_state()
-            .with_state(|state| state.routes().clone())
+        self.hub.with_state(|state| state.routes().clone())
     }
 
     /// Wakes when [`Self::routes`] may have changed.
@@ -63,10 +61,8 @@ impl StateGroup {
         // Drop both tables before proposing; otherwise a concurrent update would have to copy them.
         let (before, changes) = {
             let committed = self.routes();
-            (
-                mark(&committed),
-                committed.next_update(&wanted, MAX_ROUTES_PER_ENTRY, rotation),
-            )
+            let changes = committed.next_update(&wanted, MAX_ROUTES_PER_ENTRY, rotation);
+            (mark(&committed), changes)
         };
         drop(wanted);
         let Some(changes) = changes else {
@@ -80,12 +76,7 @@ impl StateGroup {
         }
         // Wait for the local apply, or the same changes would be proposed again.
         for _ in 0..APPLY_POLLS {
-            if self
-                .hub
-                .applied_state()
-                .with_state(|state| mark(state.routes()))
-                != before
-            {
+            if self.hub.with_state(|state| mark(state.routes())) != before {
                 break;
             }
             tokio::time::sleep(APPLY_POLL_INTERVAL).await;

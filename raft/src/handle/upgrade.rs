@@ -69,13 +69,9 @@ pub struct UpgradeStatus {
 impl UpgradeStatus {
     /// The newest version that any member supports.
     pub fn target(&self) -> ClusterVersion {
-        let builds = self
-            .members
-            .iter()
-            .filter_map(|member| member.build.as_ref());
-        builds
-            .map(|build| *build.versions.end())
-            .fold(self.version, Ord::max)
+        let builds = self.members.iter().filter_map(|it| it.build.as_ref());
+        let newest = builds.map(|build| *build.versions.end());
+        newest.fold(self.version, Ord::max)
     }
 
     /// The operator action for each member that is not known to support the target version.

@@ -96,14 +96,14 @@ impl From<RpcFailure> for MembersError {
     }
 }
 
-/// Converts a failed proposal. A timeout or broken connection becomes `Unknown`, because the change may still commit.
-fn from_proposal_failure(failure: RpcFailure) -> MembersError {
-    match failure {
-        RpcFailure::TimedOut(reason) | RpcFailure::Broken(reason) => MembersError::Unknown(reason),
-        refused @ (RpcFailure::NotSent(_)
-        | RpcFailure::Refused(_)
-        | RpcFailure::Invalid(_)
-        | RpcFailure::Unauthenticated(_)) => refused.into(),
+/// Commits `command`. A timeout or broken connection becomes `Unknown`, because the change may still commit.
+async fn commit(
+    control: &Control,
+    command: MembersCommand,
+) -> Result<MembersOutcome, MembersError> {
+    match propose(control, command).await {
+        Err(RpcFailure::TimedOut(why) | RpcFailure::Broken(why)) => Err(MembersError::Unknown(why)),
+        result => Ok(result?),
     }
 }
 
@@ -156,10 +156,7 @@ impl Membership {
     /// Creates a join token for a machine that replaces the member `name` and inherits its node ID. The old machine is
     /// rejected as soon as the token is used.
     pub async fn replace(&self, name: &str, ttl: Duration) -> Result<Invitation, MembersError> {
-        let record = self.member_by_name(name)?;
-        if record.id == self.control.local.member.id {
-            return Err(MembersError::LocalMember(record.name));
-        }
+        let record = self.other_member(name)?;
         self.token(record.kind, Some(record.name), ttl).await
     }
 
@@ -209,38 +206,26 @@ impl Membership {
             replaces: replaces.clone(),
             now_unix_s,
         };
-        match propose(&self.control, command)
-            .await
-            .map_err(from_proposal_failure)?
-        {
-            MembersOutcome::TokenAdded => Ok(Invitation {
-                id: token_id(&secret.hash()),
-                token: text,
-                kind,
-                name: replaces,
-                expires_unix_s,
-            }),
-            other @ (MembersOutcome::TokenRefused(_)
-            | MembersOutcome::TokensRevoked { .. }
-            | MembersOutcome::Redeemed { .. }
-            | MembersOutcome::MemberSet
-            | MembersOutcome::NameTaken { .. }
-            | MembersOutcome::Leaving
-            | MembersOutcome::Removed
-            | MembersOutcome::NotAMember
-            | MembersOutcome::LastNode) => Err(MembersError::Refused(other.to_string())),
+        let outcome = commit(&self.control, command).await?;
+        if outcome != MembersOutcome::TokenAdded {
+            return Err(MembersError::Refused(outcome.to_string()));
         }
+        Ok(Invitation {
+            id: token_id(&secret.hash()),
+            token: text,
+            kind,
+            name: replaces,
+            expires_unix_s,
+        })
     }
 
     /// The addresses to put in a join token: this node's first, then the other node's unless it is `except`.
     fn addresses(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
         let local = &self.control.local;
         let view = local.roster.current();
-        let others = view.members().iter().filter(|member| {
-            member.kind == MemberKind::Node
-                && member.id != local.member.id
-                && Some(&member.name) != except
-        });
+        let others = view
+            .nodes()
+            .filter(|node| node.id != local.member.id && Some(&node.name) != except);
         let local_addresses = local.member.addresses.iter();
         let all = local_addresses.chain(others.flat_map(|member| &member.addresses));
         all.take(MAX_TOKEN_ADDRESSES).copied().collect()
@@ -249,19 +234,14 @@ impl Membership {
     /// Removes the member `name` from both Raft groups, and then from the member list, which invalidates its
     /// certificate. `by` names the operator, and is reported to the removed machine.
     pub async fn remove(&self, name: &str, by: &str) -> Result<NodeId, MembersError> {
-        let record = self.member_by_name(name)?;
-        if record.id == self.control.local.member.id {
-            return Err(MembersError::LocalMember(record.name));
-        }
+        let record = self.other_member(name)?;
         let local = &self.control.local;
         let command = MembersCommand::StartRemoval {
             id: record.id,
             by: format!("{by} on {}", local.member.name),
             now_unix_s: local.clock.unix_millis() / 1_000,
         };
-        let outcome = propose(&self.control, command)
-            .await
-            .map_err(from_proposal_failure)?;
+        let outcome = commit(&self.control, command).await?;
         if outcome == MembersOutcome::LastNode {
             return Err(MembersError::Refused(outcome.to_string()));
         }
@@ -276,17 +256,22 @@ impl Membership {
         }
     }
 
-    fn member_by_name(&self, name: &str) -> Result<MemberRecord, MembersError> {
+    /// The member `name`. Fails if that is the local member.
+    fn other_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
         let state = self.control.state();
         let record = state.members().by_name(name).cloned();
-        record.ok_or_else(|| {
+        let record = record.ok_or_else(|| {
             let known = state.members().iter();
             let known: Vec<_> = known.map(|record| record.name.as_str()).collect();
             MembersError::NoSuchMember {
                 name: name.to_owned(),
                 known: known.join(", "),
             }
-        })
+        })?;
+        if record.id == self.control.local.member.id {
+            return Err(MembersError::LocalMember(record.name));
+        }
+        Ok(record)
     }
 
     /// Renews this member's certificate now. Existing connections stay open.
@@ -342,18 +327,13 @@ impl Membership {
         }
         let is_selected =
             |(_, token): &&(Fingerprint, OpenToken)| ids.is_empty() || ids.contains(&token.id);
-        let hashes: Vec<_> = open
-            .iter()
-            .filter(is_selected)
-            .map(|(hash, _)| *hash)
-            .collect();
+        let selected = open.iter().filter(is_selected);
+        let hashes: Vec<_> = selected.map(|(hash, _)| *hash).collect();
         if hashes.is_empty() {
             return Ok(Vec::new());
         }
         let command = MembersCommand::RevokeTokens { hashes };
-        let outcome = propose(&self.control, command)
-            .await
-            .map_err(from_proposal_failure)?;
+        let outcome = commit(&self.control, command).await?;
         let MembersOutcome::TokensRevoked { hashes } = outcome else {
             return Err(MembersError::Refused(outcome.to_string()));
         };
@@ -368,9 +348,6 @@ impl Membership {
 
     /// Whether `record` is a regular member, rather than one that is being removed.
     pub const fn is_staying(record: &MemberRecord) -> bool {
-        match record.membership_state {
-            MembershipState::Member => true,
-            MembershipState::Leaving => false,
-        }
+        matches!(record.membership_state, MembershipState::Member)
     }
 }

@@ -70,7 +70,6 @@ pub async fn release_removed_port_blocks(control: &Control) {
     }
 }
 
-/// Whether this member is the leader of the group in `slot`.
 fn is_leader<G: Group>(slot: &InstanceSlot<G>) -> bool {
     let running = slot.running();
     running.is_some_and(|running| running.raft.is_leader())
@@ -132,10 +131,8 @@ async fn remove_from_group<G: Group>(
     let newest = running.newest_membership();
     let membership = newest.membership();
     let has_vote = membership.voter_ids().any(|id| is_of_node(&id));
-    let learners: BTreeSet<u64> = membership
-        .non_write_voter_ids()
-        .filter(is_of_node)
-        .collect();
+    let learners = membership.non_write_voter_ids();
+    let learners: BTreeSet<u64> = learners.filter(is_of_node).collect();
     if !has_vote && learners.is_empty() {
         let committed = running.committed_membership();
         let is_out = !committed.membership().voter_ids().any(|id| is_of_node(&id));
@@ -151,15 +148,10 @@ async fn remove_from_group<G: Group>(
     };
     let change = if has_vote {
         let voters = membership.get_joint_config().last().cloned();
-        let others: BTreeSet<u64> = voters
-            .into_iter()
-            .flatten()
-            .filter(|id| !is_of_node(id))
-            .collect();
-        let reachable: Vec<_> = others
-            .iter()
-            .filter(|id| is_active_incarnation::<G>(local, **id))
-            .collect();
+        let mut others = voters.unwrap_or_default();
+        others.retain(|id| !is_of_node(id));
+        let is_active = |id: &&u64| is_active_incarnation::<G>(local, **id);
+        let reachable: Vec<_> = others.iter().filter(is_active).collect();
         if reachable.len() * 2 <= others.len() {
             // The joint configuration could not commit, and would block the admission of a replacement.
             tracing::debug!(group = %G::NAME, %node, "removal deferred: the other members have no quorum without it");

@@ -6,7 +6,7 @@ use identity::{Authority, Certificate, Label};
 use types::Name;
 
 use crate::error::StartError;
-use crate::plan::{ApplicantCheck, IssuerConfig, TimerSettings, TlsFiles};
+use crate::plan::{ApplicantCheck, TimerSettings, TlsFiles};
 
 /// The CA with which a node signs member certificates, and the settings that it gives to joining members.
 #[derive(Debug)]
@@ -25,13 +25,7 @@ impl Signer {
         let Some(issuing) = &files.issuing else {
             return Ok(None);
         };
-        let IssuerConfig {
-            authority_key,
-            router,
-            heartbeat_key,
-            check_applicant,
-            timers,
-        } = issuing.clone();
+
         let read = |path: &PathBuf| {
             runtime::files::read(path).map_err(|error| StartError::TlsFile {
                 path: error.path,
@@ -39,7 +33,7 @@ impl Signer {
             })
         };
         let unusable = |reason: String| StartError::Authority {
-            path: authority_key.clone(),
+            path: issuing.authority_key.clone(),
             reason,
         };
         let cluster = Label::new(cluster).map_err(|error| unusable(error.to_string()))?;
@@ -48,14 +42,15 @@ impl Signer {
             .ok()
             .and_then(|all| all.into_iter().next())
             .ok_or_else(|| unusable("the CA certificate is missing".to_owned()))?;
-        let authority = Authority::from_pem(cluster, certificate, &read(&authority_key)?)
+        let key = read(&issuing.authority_key)?;
+        let authority = Authority::from_pem(cluster, certificate, &key)
             .map_err(|error| unusable(error.to_string()))?;
         Ok(Some(Self {
             authority,
-            router,
-            heartbeat_key,
-            check_applicant,
-            timers,
+            router: issuing.router.clone(),
+            heartbeat_key: issuing.heartbeat_key.clone(),
+            check_applicant: issuing.check_applicant,
+            timers: issuing.timers,
         }))
     }
 }

@@ -24,18 +24,11 @@ pub(crate) async fn set_member(
         certificates,
         now_unix_s: control.local.clock.unix_millis() / 1_000,
     };
-    match propose(control, command).await? {
-        MembersOutcome::MemberSet => Ok(()),
-        other @ (MembersOutcome::TokenAdded
-        | MembersOutcome::TokensRevoked { .. }
-        | MembersOutcome::Redeemed { .. }
-        | MembersOutcome::TokenRefused(_)
-        | MembersOutcome::NameTaken { .. }
-        | MembersOutcome::Leaving
-        | MembersOutcome::Removed
-        | MembersOutcome::NotAMember
-        | MembersOutcome::LastNode) => Err(RpcFailure::Refused(other.to_string())),
+    let outcome = propose(control, command).await?;
+    if outcome != MembersOutcome::MemberSet {
+        return Err(RpcFailure::Refused(outcome.to_string()));
     }
+    Ok(())
 }
 
 /// Commits a change of the member list through the control group.

@@ -13,9 +13,10 @@ use crate::group::{Group, GroupName, MemberId};
 use crate::peers::local::LocalState;
 use crate::peers::traces::{self, ClientSpan};
 use crate::plan::{GroupTiming, MemberKind};
+use crate::protocol::codec::decode_reply;
 use crate::protocol::transport::{Peers, RpcFailure, TrafficClass};
 use crate::protocol::{checksum, entry_run, version};
-use crate::store::{decode, encode};
+use crate::store::encode;
 
 /// Creates the RPC clients of one Raft instance.
 pub(crate) struct ClientFactory {
@@ -74,7 +75,6 @@ impl Client {
             .ok_or_else(|| RpcFailure::NotSent("unknown member ID".to_owned()))
     }
 
-    /// Whether the target member has been seen recently.
     pub(super) fn is_reachable(&self) -> bool {
         self.to.is_some_and(|node| self.local.is_reachable(node))
     }
@@ -88,7 +88,6 @@ impl Client {
         self.local.timing.of(self.group)
     }
 
-    /// Records that the member acknowledged an append request.
     pub(super) fn record_acknowledgement(&self) {
         let now = self.local.clock.now();
         self.local.acknowledged.record(self.target_key(), now);
@@ -112,10 +111,8 @@ impl Client {
 
     /// The client span of an RPC to the member.
     pub(super) fn span(&self, kind: Kind) -> tracing::Span {
-        let peer = self
-            .to
-            .map(|node| self.local.name_of(node))
-            .unwrap_or_default();
+        let peer = self.to.map(|node| self.local.name_of(node));
+        let peer = peer.unwrap_or_default();
         traces::rpc_span(kind, "client", &self.group.to_string(), &peer)
     }
 
@@ -137,7 +134,6 @@ impl Client {
         };
         let reply = self.peers.call(self.to()?, class, request, timeout).await?;
         span.answered();
-        decode(checksum::verify_reply(&reply)?)
-            .map_err(|error| RpcFailure::Broken(error.to_string()))
+        decode_reply(&reply)
     }
 }

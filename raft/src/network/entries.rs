@@ -8,10 +8,11 @@ use proto::raft::{Kind, Request};
 use super::client::Client;
 use crate::group::{Group, LogId, Types, position};
 use crate::peers::traces::{ClientSpan, last_commit};
+use crate::protocol::codec::decode_reply;
+use crate::protocol::entry_run;
 use crate::protocol::transport::RpcFailure;
 use crate::protocol::validate_response::SentAppend;
-use crate::protocol::{checksum, entry_run};
-use crate::store::{decode, encode};
+use crate::store::encode;
 
 /// The number of heartbeat intervals for which entries to the witness wait for the other node's acknowledgement.
 const WITNESS_DELAY_HEARTBEATS: u32 = 3;
@@ -63,16 +64,8 @@ impl Client {
     /// Records a failed request. If the target is a node without a connection, the witness stops waiting for it. After
     /// a timeout the node may still have the entries.
     pub(super) fn record_failure(&self, failure: &RpcFailure) {
-        match failure {
-            RpcFailure::NotSent(_) if !self.strips_payload => {
-                self.witness_order.record_peer_unreachable();
-            }
-            RpcFailure::NotSent(_)
-            | RpcFailure::Refused(_)
-            | RpcFailure::Invalid(_)
-            | RpcFailure::Unauthenticated(_)
-            | RpcFailure::TimedOut(_)
-            | RpcFailure::Broken(_) => {}
+        if matches!(failure, RpcFailure::NotSent(_)) && !self.strips_payload {
+            self.witness_order.record_peer_unreachable();
         }
     }
 
@@ -115,10 +108,7 @@ impl Client {
         sent: &SentAppend<G>,
         reply: &proto::raft::Reply,
     ) -> Result<AppendResult<Types<G>>, RpcFailure> {
-        let answer = decode(checksum::verify_reply(reply)?);
-        let answer = sent.validate_stream_reply(
-            answer.map_err(|error| RpcFailure::Broken(error.to_string()))?,
-        )?;
+        let answer = sent.validate_stream_reply(decode_reply(reply)?)?;
         if let Ok(matching) = &answer {
             self.record_acknowledgement();
             self.record_matched::<G>(*matching);

@@ -8,12 +8,13 @@ use tokio::sync::mpsc;
 
 use super::client::Client;
 use super::revocable::revocable;
+use crate::protocol::codec::broken;
 use crate::protocol::transport::{Replies, RpcFailure};
 
 /// An open gRPC stream for Raft heartbeats, with no outstanding request.
 pub(super) struct HeartbeatStream {
     requests: mpsc::Sender<Request>,
-    responses: Replies,
+    replies: Replies,
 }
 
 /// Opens a replication stream to the target of `client`. `requests` is dropped when the call fails or is cancelled, or
@@ -49,28 +50,21 @@ impl HeartbeatStream {
     ) -> Result<(Self, Reply), RpcFailure> {
         if let Some(mut existing) = existing
             && existing.requests.send(request.clone()).await.is_ok()
-            && let Some(Ok(reply)) = existing.responses.next().await
+            && let Some(Ok(reply)) = existing.replies.next().await
         {
             return Ok((existing, reply));
         }
         // There was no stream, or it was broken.
         let (requests, outgoing) = mpsc::channel(1);
-        let ended = |_| RpcFailure::Broken("the stream ended".to_owned());
+        let ended = |_| broken("the stream ended");
         requests.send(request).await.map_err(ended)?;
         let outgoing = stream::unfold(outgoing, |mut outgoing| async move {
             let request = outgoing.recv().await?;
             Some((request, outgoing))
         });
-        let mut responses = open(client, outgoing.boxed(), timeout).await?;
-        let reply = responses.next().await;
-        let reply =
-            reply.unwrap_or_else(|| Err(RpcFailure::Broken("no answer came".to_owned())))?;
-        Ok((
-            Self {
-                requests,
-                responses,
-            },
-            reply,
-        ))
+        let mut replies = open(client, outgoing.boxed(), timeout).await?;
+        let reply = replies.next().await;
+        let reply = reply.ok_or_else(|| broken("no answer came"))??;
+        Ok((Self { requests, replies }, reply))
     }
 }

@@ -14,7 +14,6 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 use proto::raft::Kind;
 use serde::Serialize;
@@ -26,7 +25,7 @@ use super::heartbeat_stream::{HeartbeatStream, open};
 use super::leadership::Leadership;
 use super::log_gap::detect_gap;
 use super::snapshot::{SnapshotTransfer, deliver};
-use crate::group::{Group, GroupName, Membership, Types, Vote};
+use crate::group::{Group, GroupName, SnapshotOf, Types, Vote};
 use crate::protocol::messages;
 use crate::protocol::transport::{RpcFailure, TrafficClass};
 use crate::protocol::validate_response::{SentAppend, validate_response};
@@ -34,8 +33,6 @@ use crate::protocol::validate_response::{SentAppend, validate_response};
 /// The delay after a replication stream fails to open. openraft backs off only between requests, so it would otherwise
 /// reconnect in a busy loop while the peer refuses connections.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
-
-type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
 
 /// The openraft network factory of one Raft instance.
 pub(crate) struct Network<G: Group> {
@@ -80,15 +77,10 @@ impl<G: Group> GroupClient<G> {
         option: RPCOption,
     ) -> Result<A, RPCError<Types<G>>> {
         // Votes and leadership transfers are small and urgent, whichever client sends them.
-        let class = match kind {
-            Kind::Append => self.client.class,
-            Kind::Unspecified
-            | Kind::Vote
-            | Kind::PreVote
-            | Kind::TransferLeader
-            | Kind::Propose
-            | Kind::Join
-            | Kind::Yield => TrafficClass::Urgent,
+        let class = if kind == Kind::Append {
+            self.client.class
+        } else {
+            TrafficClass::Urgent
         };
         let call = self.client.call(kind, class, request, option.soft_ttl());
         with_timeout(option.hard_ttl(), call)
@@ -98,9 +90,7 @@ impl<G: Group> GroupClient<G> {
                 unreachable::<G>(&failure).into()
             })
     }
-}
 
-impl<G: Group> GroupClient<G> {
     async fn request_vote(
         &self,
         kind: Kind,
@@ -247,10 +237,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
     where
         S: Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
     {
-        let heartbeat = match self.client.class {
-            TrafficClass::Urgent => true,
-            TrafficClass::Bulk => false,
-        };
+        let heartbeat = self.client.class == TrafficClass::Urgent;
         let streams = self.client.peers.streaming().is_some();
         let ended = self.leadership.clone().ended(self.client.header.target);
         match (streams, heartbeat) {
@@ -259,10 +246,8 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
                 let (input, gap) = detect_gap::<G>(input);
                 let entries = self.stream_entries(input, option.soft_ttl());
                 Box::pin(async {
-                    Ok(gap
-                        .append_error::<G>(entries.await?)
-                        .take_until(ended)
-                        .boxed())
+                    let results = gap.append_error::<G>(entries.await?);
+                    Ok(results.take_until(ended).boxed())
                 })
             }
             (false, true) => openraft::network::stream_append_sequential(self, input, option),
@@ -271,10 +256,8 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
                 let input = delay_for_witness::<G>(self.client.clone(), input);
                 let entries = openraft::network::stream_append_sequential(self, input, option);
                 Box::pin(async {
-                    Ok(gap
-                        .append_error::<G>(entries.await?)
-                        .take_until(ended)
-                        .boxed())
+                    let results = gap.append_error::<G>(entries.await?);
+                    Ok(results.take_until(ended).boxed())
                 })
             }
         }
@@ -299,7 +282,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
     async fn full_snapshot(
         &mut self,
         vote: Vote<G>,
-        mut snapshot: Snapshot<CommittedLeader<G>, Membership, G::State>,
+        mut snapshot: SnapshotOf<G>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<G>>, StreamingError<Types<G>>> {

@@ -64,12 +64,7 @@ impl<T> RpcOutcome<T> {
             Ok(reply) => Self::Replied(reply),
             // There was no connection, or the receiver was not the addressed member.
             Err(RpcFailure::NotSent(_) | RpcFailure::Refused(_)) => Self::Refused,
-            Err(
-                RpcFailure::Invalid(_)
-                | RpcFailure::Unauthenticated(_)
-                | RpcFailure::TimedOut(_)
-                | RpcFailure::Broken(_),
-            ) => Self::Unknown,
+            Err(_) => Self::Unknown,
         }
     }
 }
@@ -85,11 +80,8 @@ pub(crate) async fn forward_proposal<G: Group>(
     let Ok(command) = command.encode() else {
         return RpcOutcome::Refused;
     };
-    RpcOutcome::from_result(
-        client
-            .call(Kind::Propose, TrafficClass::Bulk, &command, timeout)
-            .await,
-    )
+    let reply = client.call(Kind::Propose, TrafficClass::Bulk, &command, timeout);
+    RpcOutcome::from_result(reply.await)
 }
 
 /// Requests from every other node that `member` becomes a voter; only the leader acts. A witness never leads and is
@@ -105,15 +97,10 @@ pub(crate) async fn request_group_join<G: Group>(
         let mut client = clients.client::<G>(0, TrafficClass::Urgent);
         client.to = Some(node);
         requests.push(async move {
-            let reply: Result<GroupJoinReply, RpcFailure> = client
-                .call(
-                    Kind::Join,
-                    TrafficClass::Urgent,
-                    &(member.to_u64(), node.0),
-                    timeout,
-                )
-                .await;
-            reply
+            let request = (member.to_u64(), node.0);
+            client
+                .call::<_, GroupJoinReply>(Kind::Join, TrafficClass::Urgent, &request, timeout)
+                .await
         });
     }
     // The leader's reply is decisive, so do not wait for the others.
@@ -231,27 +218,20 @@ pub(crate) async fn send_hellos(
                 local.record_rejection(node, &reason);
                 return None;
             }
-            Err(
-                RpcFailure::NotSent(_)
-                | RpcFailure::Invalid(_)
-                | RpcFailure::TimedOut(_)
-                | RpcFailure::Broken(_),
-            ) => return None,
+            Err(_) => return None,
         };
         if let Err(old) = local.check_protocol(reply.protocol) {
             local.record_rejection(node, &old.to_string());
             return None;
         }
-        let cluster_generation = ClusterGeneration::from_wire(reply.control_lineage);
-        if cluster_generation.is_some_and(|cluster_generation| {
-            local.is_implausible_generation(cluster_generation.generation, node)
-        }) {
+        let reported = ClusterGeneration::from_wire(reply.control_lineage);
+        if reported.is_some_and(|it| local.is_implausible_generation(it.generation, node)) {
             local.record_rejection(node, IMPLAUSIBLE_GENERATION_MESSAGE);
             return None;
         }
-        if let Some(how) = reply.dismissal {
+        if let Some(removal) = reply.dismissal {
             match local.kind_of(node) {
-                MemberKind::Node => local.record_removal(how.into()),
+                MemberKind::Node => local.record_removal(removal.into()),
                 // Removal is permanent, so a witness certificate is not enough authority to report it.
                 MemberKind::Witness => {
                     local.record_rejection(node, WITNESS_REPORTS_REMOVAL_MESSAGE);

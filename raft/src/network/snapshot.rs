@@ -17,16 +17,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use openraft::storage::Snapshot;
-use proto::raft::{Header, Reply, SnapshotChunk};
+use proto::raft::{Header, SnapshotChunk};
 use raft_state::Versioned;
 
 use super::client::Client;
 use crate::group::async_runtime::run_blocking;
-use crate::group::{Group, Membership, Types, Vote};
+use crate::group::{Group, SnapshotOf, Vote};
 use crate::protocol::checksum;
+use crate::protocol::codec::decode_reply;
 use crate::protocol::transport::RpcFailure;
-use crate::store::{decode, encode};
+use crate::store::encode;
 
 /// The size of a snapshot chunk, which is the most that a broken stream loses.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -34,13 +34,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The number of consecutive streams that may break without progress. After that the attempt fails, and openraft
 /// retries with a newer snapshot.
 const MAX_FAILED_STREAMS: u32 = 3;
-/// The delay before a broken snapshot stream is reopened.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout of the query for the receiver's snapshot offset.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-
-type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
-type SnapshotOf<G> = Snapshot<CommittedLeader<G>, Membership, <G as Group>::State>;
 
 /// An encoded snapshot that is being sent.
 #[derive(Clone, Debug)]
@@ -136,13 +131,8 @@ impl SnapshotTransfer {
             Err(RpcFailure::Invalid(_)) => 0,
             Err(failure) => return Err(failure),
         };
-        let total = u64::try_from(self.data.len()).unwrap_or(u64::MAX);
-        Ok(if position > total { 0 } else { position })
+        Ok(if position > self.bytes() { 0 } else { position })
     }
-}
-
-fn decode_reply<A: serde::de::DeserializeOwned>(reply: &Reply) -> Result<A, RpcFailure> {
-    decode(checksum::verify_reply(reply)?).map_err(|error| RpcFailure::Broken(error.to_string()))
 }
 
 /// Sends `transfer` to a member, and resumes on a new stream if one breaks. `timeout` applies to each stream. After a
@@ -174,15 +164,13 @@ pub(super) async fn deliver<A: serde::de::DeserializeOwned>(
             }
             Err(failure) => failure,
         };
-        match failure {
-            RpcFailure::Refused(_) | RpcFailure::Unauthenticated(_) => return Err(failure),
-            RpcFailure::NotSent(_)
-            | RpcFailure::Invalid(_)
-            | RpcFailure::TimedOut(_)
-            | RpcFailure::Broken(_) => {
-                failed_streams += 1;
-            }
+        if matches!(
+            failure,
+            RpcFailure::Refused(_) | RpcFailure::Unauthenticated(_)
+        ) {
+            return Err(failure);
         }
+        failed_streams += 1;
         if failed_streams > MAX_FAILED_STREAMS {
             return Err(failure);
         }

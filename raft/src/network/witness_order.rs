@@ -136,10 +136,8 @@ impl WitnessOrder {
             }
         };
         let held = async {
-            there
-                .wait_for(|progress| progress.peer_matched >= Some(at))
-                .await
-                .is_ok()
+            let matched = there.wait_for(|progress| progress.peer_matched >= Some(at));
+            matched.await.is_ok()
         };
         let in_time = tokio::select! {
             biased;

@@ -49,12 +49,10 @@ pub(crate) struct LocalState {
     pub(crate) member: Member,
     pub(crate) incarnation: Incarnation,
     pub(crate) roster: Roster,
-    /// The committed cluster version.
     cluster_version: AtomicU32,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
-    /// The time at which this member started.
     started_at: Instant,
     /// The observer of applied entries; set only in simulations.
     pub(crate) observed_by: Option<Arc<dyn Probe>>,
@@ -74,7 +72,6 @@ pub(crate) struct LocalState {
     /// Signals a change of either group's status, or a new status message.
     pub(crate) status_changes: watch::Sender<()>,
     pub(crate) quiet: Quiet,
-    /// Passes incoming peer RPCs to the node.
     pub(crate) rpc_handler: RpcHandler,
     /// The incarnation that last used the local store; `None` for a new store.
     pub(crate) store_incarnation: Option<Incarnation>,
@@ -109,9 +106,7 @@ pub(crate) struct LocalState {
     pub(crate) wait_reason: Mutex<Option<String>>,
     /// Whether the state group has a quorum and this member is a voter, so that no new state generation is needed.
     pub(crate) state_group_healthy: AtomicBool,
-    /// The time at which each follower last acknowledged this member as the leader.
     pub(crate) acknowledged: Acknowledged,
-    /// Partly received snapshots.
     pub(crate) snapshot_buffers: SnapshotBuffers,
     pub(crate) stats: StatsByGroup,
     pub(crate) traces: CommitTraces,
@@ -193,7 +188,6 @@ impl LocalState {
         })
     }
 
-    /// Records the cluster version of the applied state.
     pub(crate) fn set_cluster_version(&self, version: ClusterVersion) {
         let version = version.min(ClusterVersion::NEWEST);
         self.cluster_version.store(version.0, Ordering::Relaxed);
@@ -256,7 +250,6 @@ impl LocalState {
         self.roster.current().bootstrap_node()
     }
 
-    /// Records that a message from `node` has just arrived.
     pub(crate) fn mark_seen(&self, node: NodeId) {
         if let Some(at) = self.last_seen.get(usize::from(node.0)) {
             at.store(self.clock.now().as_nanos().max(1), Ordering::Relaxed);
@@ -288,29 +281,25 @@ impl LocalState {
     /// Adds a round-trip time sample for `node`. A lower sample replaces the estimate; a higher one raises it
     /// gradually.
     pub(crate) fn record_rtt(&self, node: NodeId, time: Duration) {
-        if let Some(usual) = self.smoothed_rtt.get(usize::from(node.0)) {
+        if let Some(smoothed) = self.smoothed_rtt.get(usize::from(node.0)) {
             let time = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-            let before = usual.load(Ordering::Relaxed);
+            let before = smoothed.load(Ordering::Relaxed);
             let now = match before {
                 0 => time,
                 before if time < before => time,
                 before => before + (time - before) / 8,
             };
-            usual.store(now, Ordering::Relaxed);
+            smoothed.store(now, Ordering::Relaxed);
         }
     }
 
     /// The smoothed round-trip time to `node`, if it exceeds the Raft heartbeat interval. Its votes then arrive too
     /// late for an election.
     pub(crate) fn excessive_rtt(&self, node: NodeId) -> Option<Duration> {
-        let usual = self.smoothed_rtt.get(usize::from(node.0))?;
-        let usual = Duration::from_nanos(usual.load(Ordering::Relaxed));
-        let waits = self
-            .timing
-            .control
-            .heartbeat
-            .min(self.timing.state.heartbeat);
-        (usual > waits).then_some(usual)
+        let smoothed = self.smoothed_rtt.get(usize::from(node.0))?;
+        let smoothed = Duration::from_nanos(smoothed.load(Ordering::Relaxed));
+        let (control, state) = (self.timing.control, self.timing.state);
+        (smoothed > control.heartbeat.min(state.heartbeat)).then_some(smoothed)
     }
 
     /// Records that `node` refused its vote because its log is newer than this member's.
@@ -326,11 +315,8 @@ impl LocalState {
 
     /// Records that `node` and this member reject each other for `reason`, and logs it once if it persists.
     pub(crate) fn record_rejection(&self, node: NodeId, reason: &str) {
-        if self
-            .rejections
-            .lock()
-            .record(node, reason, self.clock.now())
-        {
+        let now = self.clock.now();
+        if self.rejections.lock().record(node, reason, now) {
             tracing::error!(%node, reason, "communication with a member is rejected");
         }
     }
@@ -344,10 +330,10 @@ impl LocalState {
     }
 
     /// Records that this member was removed from the cluster. Removal is permanent, so only the first report is kept.
-    pub(crate) fn record_removal(&self, how: RemovalNotice) {
+    pub(crate) fn record_removal(&self, removal: RemovalNotice) {
         self.removal.send_if_modified(|known| {
             let is_first = known.is_none();
-            known.get_or_insert(how);
+            known.get_or_insert(removal);
             is_first
         });
     }
@@ -357,7 +343,6 @@ impl LocalState {
         self.join_requests.lock().insert(node, incarnation);
     }
 
-    /// Whether the last control group join request from `node` came from `incarnation`.
     pub(crate) fn last_join_request_was_from(
         &self,
         node: NodeId,
@@ -366,7 +351,6 @@ impl LocalState {
         self.join_requests.lock().get(&node) == Some(&incarnation)
     }
 
-    /// Stores the status that `node` reported in a hello reply.
     pub(crate) fn record_peer_status(&self, node: NodeId, reply: &HelloReply) {
         let mut known = self.peer_status.lock();
         let now = (self.clock.now(), self.clock.unix_millis() / 1_000);

@@ -49,9 +49,7 @@ impl Participation {
             (incarnation, _) => Self::Running(Incarnation(incarnation)),
         }
     }
-}
 
-impl Participation {
     /// Whether the group has stopped on the member, rather than paused between two generations.
     pub(crate) fn has_stopped(self, now: Instant) -> bool {
         matches!(self, Self::Idle(since) if now - since > STOPPED_AFTER)
@@ -67,10 +65,8 @@ impl PeerStatus {
         (now, unix_s): (Instant, u64),
     ) -> Self {
         let fault = Some(&reply.trouble).filter(|text| !text.is_empty());
-        let (control, state) = (
-            earlier.map(|status| status.control),
-            earlier.map(|status| status.state),
-        );
+        let control = earlier.map(|status| status.control);
+        let state = earlier.map(|status| status.state);
         Self {
             clock_skew: Duration::from_secs(reply.unix_s.abs_diff(unix_s)),
             software: reply.software.clone(),

@@ -54,9 +54,7 @@ impl Rejections {
         known.is_logged |= should_log;
         should_log
     }
-}
 
-impl Rejections {
     /// The latest persistent reason why `node` and this member currently reject each other.
     pub(crate) fn current_reason(&self, node: NodeId, now: Instant) -> Option<&str> {
         let reasons = self.0.iter().filter(|known| {

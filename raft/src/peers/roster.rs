@@ -17,7 +17,6 @@ use crate::plan::{Member, MemberKind};
 pub(crate) struct Roster {
     /// The members listed in `node.toml`, used until a committed list is known.
     seeds: Vec<Member>,
-    /// The membership version of `seeds`.
     seed_version: MembershipVersion,
     view: watch::Sender<RosterView>,
 }
@@ -27,7 +26,6 @@ pub(crate) struct Roster {
 pub struct RosterView {
     members: Vec<Member>,
     list: Members,
-    /// The membership version of `members`.
     version: MembershipVersion,
 }
 
@@ -89,12 +87,10 @@ impl Roster {
         Some(self.seed_version).filter(|seed_version| *seed_version == self.view.get().version)
     }
 
-    /// The current member list.
     pub(crate) fn current(&self) -> Arc<RosterView> {
         self.view.get()
     }
 
-    /// Subscribes to the latest member list.
     pub(crate) fn watch(&self) -> watch::Receiver<RosterView> {
         self.view.subscribe()
     }
@@ -106,7 +102,6 @@ impl RosterView {
         &self.members
     }
 
-    /// The membership version of this list.
     pub(crate) const fn version(&self) -> MembershipVersion {
         self.version
     }
@@ -114,6 +109,12 @@ impl RosterView {
     /// The committed list; empty while only `node.toml` names the members.
     pub(crate) const fn list(&self) -> &Members {
         &self.list
+    }
+
+    /// The members that are nodes, not witnesses.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Member> {
+        let members = self.members.iter();
+        members.filter(|member| member.kind == MemberKind::Node)
     }
 
     /// The member with the ID `node`.
@@ -129,9 +130,7 @@ impl RosterView {
 
     /// The member that may bootstrap the control group: the node with the lowest ID.
     pub(crate) fn bootstrap_node(&self) -> Option<NodeId> {
-        let mut nodes = self.members.iter();
-        let lowest = nodes.find(|member| member.kind == MemberKind::Node)?;
-        Some(lowest.id)
+        self.nodes().next().map(|lowest| lowest.id)
     }
 
     /// Whether `node` may join the Raft groups: it is listed and is not being removed.
@@ -171,16 +170,13 @@ impl RosterView {
         node: NodeId,
         certificate: CertificateRecord,
     ) -> CertificateStatus {
-        match self.list.certificate_status(node, certificate.fingerprint) {
-            CertificateStatus::OtherCertificate
-                if self.list.may_be_unlisted_renewal(node, certificate) =>
-            {
-                CertificateStatus::Known
-            }
-            judgement @ (CertificateStatus::NoList
-            | CertificateStatus::Known
-            | CertificateStatus::NotAMember
-            | CertificateStatus::OtherCertificate) => judgement,
+        let status = self.list.certificate_status(node, certificate.fingerprint);
+        let is_renewal = matches!(status, CertificateStatus::OtherCertificate)
+            && self.list.may_be_unlisted_renewal(node, certificate);
+        if is_renewal {
+            CertificateStatus::Known
+        } else {
+            status
         }
     }
 }

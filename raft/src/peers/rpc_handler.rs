@@ -7,6 +7,7 @@ use runtime::MailboxSender;
 use runtime::trace::TraceContext;
 use tokio::sync::oneshot;
 
+use crate::protocol::codec::{broken, refused};
 use crate::protocol::transport::RpcFailure;
 
 /// The error text for a peer RPC that was received but not handled. Every released version sends this exact text.
@@ -41,11 +42,8 @@ impl RpcHandler {
         payload: Bytes,
         trace: TraceContext,
     ) -> Result<Bytes, RpcFailure> {
-        let refused = |why: &str| RpcFailure::Refused(why.to_owned());
-        let outlet = self
-            .0
-            .get()
-            .ok_or_else(|| refused("it does not run a configuration yet"))?;
+        let outlet = self.0.get();
+        let outlet = outlet.ok_or_else(|| refused("it does not run a configuration yet"))?;
         let (reply, answered) = oneshot::channel();
         let offered = outlet.offer(PeerRequest {
             payload,
@@ -53,8 +51,6 @@ impl RpcHandler {
             reply,
         });
         offered.map_err(|_| refused("it has too many pending requests, or is stopping"))?;
-        answered
-            .await
-            .map_err(|_| RpcFailure::Broken(IGNORED_MESSAGE.to_owned()))
+        answered.await.map_err(|_| broken(IGNORED_MESSAGE))
     }
 }

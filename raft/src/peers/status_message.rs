@@ -18,8 +18,8 @@ pub(crate) struct StatusMessages {
     /// The last own message, until the next round of hello requests.
     unsent: Mutex<Option<StatusMessage>>,
     posted: Notify,
-    /// The last message from each other node. Node IDs limit the map to 256 entries.
-    others: Mutex<BTreeMap<NodeId, Received>>,
+    /// The last message from each other node, and its arrival time. Node IDs limit the map to 256 entries.
+    others: Mutex<BTreeMap<NodeId, (StatusMessage, Instant)>>,
 }
 
 /// A status message and its sequence number in the sender's incarnation; 0 means none.
@@ -27,12 +27,6 @@ pub(crate) struct StatusMessages {
 pub(crate) struct StatusMessage {
     pub(crate) number: u64,
     pub(crate) content: Bytes,
-}
-
-#[derive(Debug)]
-struct Received {
-    message: StatusMessage,
-    at: Instant,
 }
 
 impl StatusMessages {
@@ -65,9 +59,8 @@ impl StatusMessages {
         (own.number != 0 && own.number != seen).then(|| own.clone())
     }
 
-    /// Stores the status message received from `member`.
     pub(crate) fn record_received(&self, member: NodeId, message: StatusMessage, at: Instant) {
-        self.others.lock().insert(member, Received { message, at });
+        self.others.lock().insert(member, (message, at));
     }
 
     /// The sequence number of the last status message from `member`; 0 for none.
@@ -78,9 +71,7 @@ impl StatusMessages {
 
     /// The last status message from `member`, and its arrival time.
     pub(crate) fn last_from(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
-        let others = self.others.lock();
-        let received = others.get(&member)?;
-        Some((received.message.clone(), received.at))
+        self.others.lock().get(&member).cloned()
     }
 }
 

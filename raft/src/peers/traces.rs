@@ -5,7 +5,6 @@
 
 use std::collections::VecDeque;
 
-use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use proto::raft::{Kind, Trace};
@@ -13,7 +12,7 @@ use runtime::trace::{TARGET, TraceContext};
 use tracing::Span;
 use tracing::field::Empty;
 
-use crate::group::{CommitKey, Group, Types};
+use crate::group::{CommitKey, Group, Types, command_of};
 
 const MAX_COMMITS: usize = 64;
 /// The length of a W3C `traceparent`.
@@ -40,12 +39,8 @@ impl CommitTraces {
 
 /// The last commit among the entries of `rpc`.
 pub(crate) fn last_commit<G: Group>(rpc: &AppendEntriesRequest<Types<G>>) -> Option<CommitKey> {
-    rpc.entries.iter().rev().find_map(|entry| {
-        let EntryPayload::Normal(command) = &entry.payload else {
-            return None;
-        };
-        G::commit_key(command)
-    })
+    let mut commands = rpc.entries.iter().rev().filter_map(command_of::<G>);
+    commands.find_map(G::commit_key)
 }
 
 /// The span of one `side` of an RPC, `client` or `server`.

@@ -3,6 +3,7 @@
 use openraft::raft::AppendEntriesRequest;
 use proto::raft::{Reply, Request as Message};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::transport::RpcFailure;
 use super::{checksum, entry_run};
@@ -22,13 +23,16 @@ pub(crate) fn broken<E: std::fmt::Display>(error: E) -> RpcFailure {
 }
 
 pub(crate) fn reply<T: Serialize>(value: &T) -> Result<Reply, RpcFailure> {
-    let payload = encode(value).map_err(|error| RpcFailure::Broken(error.to_string()))?;
+    let payload = encode(value).map_err(broken)?;
     Ok(checksum::reply(payload.into()))
 }
 
-pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
-    payload: &[u8],
-) -> Result<T, RpcFailure> {
+/// Verifies the checksum of `reply`, and decodes its payload.
+pub(crate) fn decode_reply<T: DeserializeOwned>(reply: &Reply) -> Result<T, RpcFailure> {
+    decode(checksum::verify_reply(reply)?).map_err(broken)
+}
+
+pub(crate) fn decode_request<T: DeserializeOwned>(payload: &[u8]) -> Result<T, RpcFailure> {
     decode(payload).map_err(|error| invalid(error.to_string()))
 }
 

@@ -26,10 +26,8 @@ fn describe_append<G: Group>(message: &Request) -> Result<String, RpcFailure> {
     let format_id =
         |at: Option<_>| at.map_or_else(|| "the beginning".to_owned(), |at| format!("{at}"));
     let count = request.entries.len();
-    let (after, committed) = (
-        format_id(request.prev_log_id),
-        format_id(request.leader_commit),
-    );
+    let after = format_id(request.prev_log_id);
+    let committed = format_id(request.leader_commit);
     Ok(format!(
         "{count} after {after}, committed up to {committed}"
     ))

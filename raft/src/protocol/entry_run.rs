@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 
-use crate::group::{Entry, Group, LogId, Types, Vote};
+use crate::group::{Entry, Group, LogId, Types, Vote, command_of};
 use crate::store::{decode, encode};
 
 /// The `form` of a request in which every entry is encoded in full.
@@ -25,10 +25,7 @@ type Run<G> = (Vote<G>, Option<LogId<G>>, LogId<G>, u32, Option<LogId<G>>);
 pub(crate) fn pack<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option<Vec<u8>> {
     let last = request.entries.last()?.log_id();
     let alike = |entry: &Entry<G>| {
-        let stripped = match &entry.payload {
-            EntryPayload::Normal(command) => G::is_stripped(command),
-            EntryPayload::Blank | EntryPayload::Membership(_) => false,
-        };
+        let stripped = command_of::<G>(entry).is_some_and(G::is_stripped);
         stripped && entry.log_id.leader_id == last.leader_id
     };
     if !request.entries.iter().all(alike) {

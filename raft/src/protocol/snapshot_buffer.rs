@@ -10,9 +10,9 @@ use proto::raft::SnapshotChunk;
 use types::{Instant, MemberKind};
 
 use super::checksum;
+use super::codec::{broken, decode_request, invalid};
 use super::transport::RpcFailure;
 use crate::group::{Group, GroupName, LogId, SnapshotMeta, Vote};
-use crate::store::decode;
 
 /// The size limit of a state group snapshot. A million sessions take about a tenth of it.
 const MAX_STATE_BYTES: u64 = 2 << 30;
@@ -47,17 +47,12 @@ pub(crate) struct SnapshotKey {
     stripped: bool,
 }
 
-fn invalid(reason: &str) -> RpcFailure {
-    RpcFailure::Invalid(reason.to_owned())
-}
-
 impl<G: Group> SnapshotHeader<G> {
     /// Decodes and validates the first message of a snapshot stream. `receiver` is the kind of the local member.
     pub(crate) fn read(first: &SnapshotChunk, receiver: MemberKind) -> Result<Self, RpcFailure> {
         let header = first.header.as_ref().ok_or_else(|| invalid("no header"))?;
         checksum::verify_snapshot_metadata(first)?;
-        let (vote, meta): (Vote<G>, SnapshotMeta<G>) =
-            decode(&first.description).map_err(|error| RpcFailure::Invalid(error.to_string()))?;
+        let (vote, meta): (Vote<G>, SnapshotMeta<G>) = decode_request(&first.description)?;
         let total = first
             .total_bytes
             .ok_or_else(|| invalid("the snapshot has no announced size"))?;
@@ -67,10 +62,7 @@ impl<G: Group> SnapshotHeader<G> {
                 "a snapshot of {total} bytes exceeds the limit of {max_bytes}"
             )));
         }
-        let is_witness = match receiver {
-            MemberKind::Node => false,
-            MemberKind::Witness => true,
-        };
+        let is_witness = receiver == MemberKind::Witness;
         if first.content.is_some() && first.stripped != is_witness {
             return Err(invalid("a snapshot for a member of another kind"));
         }
@@ -125,13 +117,8 @@ impl SnapshotBuffers {
     /// Discards partial snapshots that have made no progress for `PARTIAL_SNAPSHOT_TTL`.
     pub(crate) fn sweep(&self, now: Instant) {
         for slot in [&self.control, &self.state] {
-            let mut slot = slot.lock();
-            if slot
-                .as_ref()
-                .is_some_and(|partial| now.saturating_since(partial.touched) > PARTIAL_SNAPSHOT_TTL)
-            {
-                *slot = None;
-            }
+            slot.lock()
+                .take_if(|partial| now.saturating_since(partial.touched) > PARTIAL_SNAPSHOT_TTL);
         }
     }
 
@@ -208,7 +195,7 @@ impl SnapshotBuffers {
         let data = slot.take().map(|partial| partial.data).unwrap_or_default();
         if key
             .content
-            .is_some_and(|content| content != checksum::of_bytes(&data))
+            .is_some_and(|sum| sum != checksum::of_bytes(&data))
         {
             return Err(invalid("the snapshot was damaged"));
         }
@@ -230,11 +217,7 @@ impl PartialSnapshot {
     ) -> Result<&'a mut Self, RpcFailure> {
         slot.as_mut()
             .filter(|partial| partial.key == *key && partial.position() == position)
-            .ok_or_else(|| {
-                RpcFailure::Broken(
-                    "earlier snapshot chunks are missing: query the offset again".to_owned(),
-                )
-            })
+            .ok_or_else(|| broken("earlier snapshot chunks are missing: query the offset again"))
     }
 }
 

@@ -81,9 +81,8 @@ impl RpcValidator {
         if vote.leader_id.node_id != self.sender.to_u64() {
             return Err(InvalidRpc::ForeignVote);
         }
-        match self.sender_kind {
-            MemberKind::Witness => return Err(InvalidRpc::WitnessAsLeader),
-            MemberKind::Node => {}
+        if self.sender_kind == MemberKind::Witness {
+            return Err(InvalidRpc::WitnessAsLeader);
         }
         match (vote.committed, is_leader) {
             (false, true) => return Err(InvalidRpc::NotElected),
@@ -140,15 +139,13 @@ impl RpcValidator {
         &self,
         payload: &EntryPayload<G::Command, Membership>,
     ) -> Result<(), InvalidRpc> {
-        match (payload, self.receiver_kind) {
-            (EntryPayload::Blank, _) | (EntryPayload::Normal(_), MemberKind::Witness) => Ok(()),
-            (EntryPayload::Normal(command), MemberKind::Node) => {
-                if G::is_stripped(command) {
-                    return Err(InvalidRpc::Stripped);
-                }
-                Ok(())
+        let is_node = self.receiver_kind == MemberKind::Node;
+        match payload {
+            EntryPayload::Normal(command) if is_node && G::is_stripped(command) => {
+                Err(InvalidRpc::Stripped)
             }
-            (EntryPayload::Membership(membership), _) => validate_membership(membership),
+            EntryPayload::Blank | EntryPayload::Normal(_) => Ok(()),
+            EntryPayload::Membership(membership) => validate_membership(membership),
         }
     }
 
@@ -197,7 +194,6 @@ impl RpcValidator {
         validate_membership(meta.last_membership.membership())
     }
 
-    /// Validates a leadership transfer request.
     pub(crate) fn validate_leader_transfer<G: Group>(
         &self,
         state: &RaftState<Types<G>>,
@@ -222,9 +218,8 @@ impl RpcValidator {
     ) -> Result<(), InvalidRpc> {
         // A witness holds no data, and its certificate may be easier to steal than a node's. If it could propose, it
         // could create a join token and become a node.
-        match self.sender_kind {
-            MemberKind::Witness => return Err(InvalidRpc::WitnessProposes),
-            MemberKind::Node => {}
+        if self.sender_kind == MemberKind::Witness {
+            return Err(InvalidRpc::WitnessProposes);
         }
         if G::is_stripped(command) {
             return Err(InvalidRpc::Stripped);

@@ -80,8 +80,7 @@ pub(crate) fn may_bootstrap(local: &LocalState, replies: usize) -> bool {
 pub(crate) fn wait_reason(local: &LocalState, replies: &[HelloReply]) -> String {
     let inside = replies.iter().filter(|reply| reply.control_formed);
     let has_left = |reply: &HelloReply| {
-        let cluster_generation = ClusterGeneration::from_wire(reply.control_lineage);
-        cluster_generation.is_some_and(|cluster_generation| local.has_left(cluster_generation))
+        ClusterGeneration::from_wire(reply.control_lineage).is_some_and(|it| local.has_left(it))
     };
     let (left, inside): (Vec<_>, Vec<_>) = inside.partition(|reply| has_left(reply));
     if let ([there, ..], []) = (left.as_slice(), inside.as_slice()) {

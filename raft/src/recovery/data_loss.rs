@@ -33,21 +33,21 @@ enum RestoreSource {
 fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     let of = |node: NodeId| {
         let mut replies = replies.iter();
-        replies.find(|answer| answer.node == u32::from(node.0))
+        replies.find(|reply| reply.node == u32::from(node.0))
     };
-    let cluster_existed = local.had_data || replies.iter().any(|answer| answer.control_formed);
-    let holds = |node| of(node).filter(|answer| answer.control_formed);
+    let cluster_existed = local.had_data || replies.iter().any(|reply| reply.control_formed);
+    let holds = |node| of(node).filter(|reply| reply.control_formed);
     if !cluster_existed {
         return RestoreSource::Available;
     }
     let held: Vec<_> = local.other_nodes().filter_map(holds).collect();
     if !held.is_empty() {
-        let generations = held.iter().map(|answer| answer.control_lineage);
+        let generations = held.iter().map(|reply| reply.control_lineage);
         let newest = generations.filter_map(ClusterGeneration::from_wire).max();
         if let Some(earlier) = newest.filter(|newest| local.had_data_beyond(*newest)) {
             return RestoreSource::EarlierGeneration(earlier);
         }
-        let leads = |answer: &&HelloReply| answer.control_committed.is_some();
+        let leads = |reply: &&HelloReply| reply.control_committed.is_some();
         return if held.iter().any(leads) {
             RestoreSource::Available
         } else {
@@ -67,7 +67,6 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
 
 /// Logs once a minute which node an empty member waits for, or that the data is lost.
 pub(crate) struct DataLossReporter {
-    /// Whether this node has quarantined data.
     has_quarantine: bool,
     next_log_at: Instant,
     /// The end of the startup grace period. Until then, an unreachable or leaderless node is not logged as an error.
@@ -88,27 +87,24 @@ impl DataLossReporter {
     /// waiting alone may not restore the data, and logs it periodically.
     pub(crate) fn check(&mut self, local: &LocalState, replies: &[HelloReply]) -> Option<String> {
         let now = local.clock.now();
-        let mut hope = restore_source(local, replies);
+        let mut source = restore_source(local, replies);
         if self.has_quarantine
-            && matches!(
-                hope,
-                RestoreSource::None | RestoreSource::EarlierGeneration(_)
-            )
+            && let RestoreSource::None | RestoreSource::EarlierGeneration(_) = source
         {
-            hope = RestoreSource::LocalQuarantine;
+            source = RestoreSource::LocalQuarantine;
         }
         let in_grace_period = now < self.grace_until;
         // A leader may be about to be elected.
-        if hope == RestoreSource::Leaderless && in_grace_period {
+        if source == RestoreSource::Leaderless && in_grace_period {
             return None;
         }
-        let lacks = hope.operator_message(|node| local.name_of(node))?;
-        let may_be_starting = matches!(hope, RestoreSource::Unreachable(_)) && in_grace_period;
+        let message = source.operator_message(|node| local.name_of(node))?;
+        let may_be_starting = matches!(source, RestoreSource::Unreachable(_)) && in_grace_period;
         if now >= self.next_log_at && !may_be_starting {
-            tracing::error!("{lacks}");
+            tracing::error!("{message}");
             self.next_log_at = now + REPORT_INTERVAL;
         }
-        Some(lacks)
+        Some(message)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
 use crate::consensus::voters::{QUERY_TIMEOUT, bootstrap_group, request_admission};
 use crate::group::{ControlGroup, Group, GroupName, MemberId, MemoryGroup};
-use crate::network::{WitnessOrder, hello, query_incarnations};
+use crate::network::{ClientFactory, WitnessOrder, hello, query_incarnations};
 use crate::peers::join_stall;
 use crate::peers::local::Outdated;
 use crate::replication::changes::ChangeHub;
@@ -77,6 +77,11 @@ impl StateGroupSupervisor {
         }
     }
 
+    fn set_healthy(&self, is_healthy: bool) {
+        let healthy = &self.state.local.state_group_healthy;
+        healthy.store(is_healthy, Ordering::Relaxed);
+    }
+
     fn now(&self) -> Instant {
         self.state.local.clock.now()
     }
@@ -125,9 +130,7 @@ impl StateGroupSupervisor {
             // A member that is being removed may see a leader that has no quorum without it.
             let stays = local.roster.current().may_join(local.member.id);
             let needs_no_new_generation = is_healthy && stays && running.is_voter();
-            local
-                .state_group_healthy
-                .store(needs_no_new_generation, Ordering::Relaxed);
+            self.set_healthy(needs_no_new_generation);
             // An isolated member cannot tell whether the generation is healthy without it.
             if is_healthy || !self.control_is_healthy() {
                 unhealthy_since = self.now();
@@ -143,10 +146,7 @@ impl StateGroupSupervisor {
                 () = self.wait_for_control_change() => {}
             }
         };
-        self.state
-            .local
-            .state_group_healthy
-            .store(false, Ordering::Relaxed);
+        self.set_healthy(false);
         if self.state.slot.stopped().is_some() {
             return end;
         }
@@ -184,7 +184,7 @@ impl StateGroupSupervisor {
         }
         tracing::warn!(event = "join-stalled", %node, ?waited, "the node has not become a voter; restarting the state group");
         self.stall_recoveries = self.stall_recoveries.saturating_add(1);
-        local.state_group_healthy.store(false, Ordering::Relaxed);
+        self.set_healthy(false);
         self.propose_generation(state_generation.generation + 1)
             .await;
     }
@@ -236,11 +236,9 @@ impl StateGroupSupervisor {
 
     /// Records the voters of the ending generation as active incarnations, because no other record of them remains.
     fn remember_voters(&self, running: &RaftInstance<MemoryGroup>) {
+        let local = &self.state.local;
         for voter in running.voters() {
-            let incarnation = Some(voter.incarnation);
-            self.state
-                .local
-                .record_active_incarnation(voter.node, incarnation);
+            local.record_active_incarnation(voter.node, Some(voter.incarnation));
         }
     }
 
@@ -268,30 +266,20 @@ impl StateGroupSupervisor {
             node: local.member.id,
             incarnation: local.incarnation,
         };
-        let mut clients = self.control_clients(id);
-        clients.generation = state_generation.to_wire();
+        let clients = ClientFactory {
+            local: Arc::clone(local),
+            peers: self.state.peers.clone(),
+            id,
+            generation: state_generation.to_wire(),
+            witness_order: WitnessOrder::new(None),
+        };
         let observer: Arc<dyn Observer<MemoryGroup>> = self.hub.clone();
         let probe = local.probe(MemoryGroup::NAME, state_generation.to_wire());
-        let machine = StateMachine::new(
-            None,
-            Arc::clone(self.hub.applied_state()),
-            observer,
-            Journal::None,
-        )
-        .with_probe(probe);
+        let applied = Arc::clone(self.hub.applied_state());
+        let machine = StateMachine::new(None, applied, observer, Journal::None).with_probe(probe);
         let log = LogStore::in_memory();
         let running = RaftInstance::start(clients, machine, log.clone(), false).await?;
         Ok((running, log))
-    }
-
-    fn control_clients(&self, id: MemberId) -> crate::network::ClientFactory {
-        crate::network::ClientFactory {
-            local: Arc::clone(&self.state.local),
-            peers: self.state.peers.clone(),
-            id,
-            generation: 0,
-            witness_order: WitnessOrder::new(None),
-        }
     }
 
     /// Queues the sessions and neighbours of `carried` that the running generation lacks.
@@ -299,13 +287,11 @@ impl StateGroupSupervisor {
         let known = std::mem::take(carried);
         let missing = self
             .hub
-            .applied_state()
             .with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
         #[cfg(feature = "mutants")]
         let missing = mutated(missing, self.state.local.member.id);
         let neighbors = self
             .hub
-            .applied_state()
             .with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
         if !missing.is_empty() || !neighbors.is_empty() {
             self.pending.record_republish();
@@ -328,16 +314,13 @@ impl StateGroupSupervisor {
     /// leader would never remove itself.
     fn removed_leader(&self) -> Option<NodeId> {
         let leader = self.state.slot.running()?.leader()?.node;
-        let stays = self.state.local.roster.current().may_join(leader);
+        let local = &self.state.local;
+        let stays = local.roster.current().may_join(leader);
         let control = self.control.slot.running()?;
         // A disk failure may have stopped the leader's control group.
         let follows_control = || {
             let is_member = !control.incarnations(leader).is_empty();
-            is_member
-                && !self
-                    .state
-                    .local
-                    .has_group_stopped(leader, GroupName::Control)
+            is_member && !local.has_group_stopped(leader, GroupName::Control)
         };
         (!stays && !follows_control()).then_some(leader)
     }
@@ -368,13 +351,13 @@ impl StateGroupSupervisor {
         let cluster_generation = self.control.slot.running();
         let cluster_generation = cluster_generation.map_or(0, |running| running.generation);
         replies.retain(|reply| [0, cluster_generation].contains(&reply.control_lineage));
-        let outcast = self.removed_leader();
-        if outcast.is_some() && !was_voter && unhealthy_for < 2 * local.timing.new_generation_delay
+        let removed = self.removed_leader();
+        if removed.is_some() && !was_voter && unhealthy_for < 2 * local.timing.new_generation_delay
         {
             // The removed leader may hold the only copy of the state, and may still admit this node.
             return;
         }
-        apply_leader_health(outcast.into_iter().chain([local.member.id]), &mut replies);
+        apply_leader_health(removed.into_iter().chain([local.member.id]), &mut replies);
         // A member that is being removed may see a leader that has no quorum without it.
         let view = local.roster.current();
         let stays = |node| u8::try_from(node).is_ok_and(|node| view.may_join(NodeId(node)));

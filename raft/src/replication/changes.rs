@@ -121,12 +121,12 @@ impl ChangeStream {
                 return None;
             }
             let mut waiting = Vec::new();
-            while let Ok(merged) = self.queue.try_recv() {
-                waiting.push(merged);
+            while let Ok(batch) = self.queue.try_recv() {
+                waiting.push(batch);
             }
             Some((waiting, query(state, index)))
         })?;
-        let unpack = |merged: AppliedBatch| merged.unpack(self.local_id, &mut self.names);
+        let unpack = |batch: AppliedBatch| batch.unpack(self.local_id, &mut self.names);
         Some((waiting.into_iter().map(unpack).collect(), result))
     }
 
@@ -192,6 +192,11 @@ impl ChangeHub {
 
     pub(crate) const fn applied_state(&self) -> &Arc<AppliedState<MemoryGroup>> {
         &self.applied
+    }
+
+    /// Runs `query` on the applied state, under its lock.
+    pub(crate) fn with_state<T>(&self, query: impl FnOnce(&ClusterState) -> T) -> T {
+        self.applied.with_state(query)
     }
 
     pub(crate) fn checksum_at(&self, index: u64) -> Option<Checksum> {

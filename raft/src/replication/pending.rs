@@ -148,7 +148,6 @@ impl PendingChanges {
         }
     }
 
-    /// Whether both the queue and the backlog are empty.
     pub(crate) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
         queue.len() == 0 && queue.backlog.is_empty()
@@ -190,7 +189,6 @@ impl PendingChanges {
         self.queue.lock().len()
     }
 
-    /// Records that the batch in flight has been committed.
     pub(crate) fn mark_batch_committed(&self) {
         self.queue.lock().backlog_in_flight = 0;
     }
@@ -206,17 +204,14 @@ impl PendingChanges {
         self.queue.lock().expected_backlog = count;
     }
 
-    /// Counts one state generation to which earlier state is republished.
     pub(crate) fn record_republish(&self) {
         self.queue.lock().republish_count += 1;
     }
 
-    /// The number of state generations, since startup, to which earlier state was republished.
     pub(crate) fn republish_count(&self) -> u64 {
         self.queue.lock().republish_count
     }
 
-    /// The number of changes rejected since startup.
     pub(crate) fn refused(&self) -> u64 {
         self.queue.lock().refused
     }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_state::{Batch, Incarnation, NameInterner, StateCommand};
-use types::{NeighborRecord, SessionChange};
 
 use super::changes::ChangeHub;
 use super::pending::PendingChanges;
@@ -130,16 +129,15 @@ impl BatchPublisher {
                 generation,
                 "republishing unapplied batches to the new generation"
             );
-            let (sessions, neighbors) = unpack_batch(&batch);
-            self.pending.requeue(sessions, neighbors);
+            let mut names = NameInterner::default();
+            let packed = batch.sessions.iter();
+            let sessions = packed.filter_map(|it| it.unpack(&mut names)).collect();
+            self.pending.requeue(sessions, batch.neighbors.clone());
         }
         // The remaining batches belong to the current generation, as does the state. Across generations, a higher
         // sequence number would not prove that a lower one was applied.
         let local_id = self.proposer.local.member.id;
-        let applied = self
-            .hub
-            .applied_state()
-            .with_state(|state| state.last_batch(local_id));
+        let applied = self.hub.with_state(|state| state.last_batch(local_id));
         unapplied.drop_applied(applied);
     }
 
@@ -148,17 +146,6 @@ impl BatchPublisher {
         let running = self.proposer.slot.running()?;
         Some(running.generation)
     }
-}
-
-fn unpack_batch(batch: &Batch) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
-    let mut names = NameInterner::default();
-    let sessions = batch.sessions.iter();
-    (
-        sessions
-            .filter_map(|change| change.unpack(&mut names))
-            .collect(),
-        batch.neighbors.clone(),
-    )
 }
 
 /// Committed batches not yet applied here, in order, each with the generation of its first

@@ -11,35 +11,33 @@ use crate::peers::local::LocalState;
 use crate::plan::Member;
 use crate::store::{decode, encode};
 
-/// The `members` field of a hello reply to `asker`.
-pub(super) fn members_for(local: &LocalState, asker: &Member) -> Vec<u8> {
+/// The `members` field of a hello reply to `requester`.
+pub(super) fn members_for(local: &LocalState, requester: &Member) -> Vec<u8> {
     let view = local.roster.current();
-    if asker.kind != MemberKind::Witness || view.list().is_empty() {
+    if requester.kind != MemberKind::Witness || view.list().is_empty() {
         return Vec::new();
     }
     let MembershipVersion { generation, index } = view.version();
     encode(&(generation, index, view.list().stripped())).unwrap_or_default()
 }
 
-/// On a witness in `cluster_generation`, adopts the list in `answer` if it is newer and has an unknown node or address.
+/// On a witness in `cluster_generation`, adopts the list in `reply` if it is newer and has an unknown node or address.
 pub(super) fn learn_members(
     local: &LocalState,
     cluster_generation: Option<ClusterGeneration>,
-    answer: &HelloReply,
+    reply: &HelloReply,
 ) {
     // Log positions of different cluster generations cannot be compared.
     if !local.is_witness()
-        || cluster_generation.is_some_and(|own| own.to_wire() != answer.control_lineage)
+        || cluster_generation.is_some_and(|own| own.to_wire() != reply.control_lineage)
     {
         return;
     }
-    let Ok((generation, index, list)) = decode::<(u64, u64, Members)>(&answer.members) else {
+    let Ok((generation, index, list)) = decode::<(u64, u64, Members)>(&reply.members) else {
         return;
     };
-    let (membership_version, view) = (
-        MembershipVersion { generation, index },
-        local.roster.current(),
-    );
+    let membership_version = MembershipVersion { generation, index };
+    let view = local.roster.current();
     let is_unknown = |record: &MemberRecord| {
         view.get(record.id)
             .is_none_or(|known| known.addresses != record.addresses)
@@ -48,7 +46,7 @@ pub(super) fn learn_members(
         && list.get(local.member.id).is_some()
         && list.iter().any(is_unknown)
     {
-        tracing::info!(from = answer.name, %membership_version, "learned a newer member list");
+        tracing::info!(from = reply.name, %membership_version, "learned a newer member list");
         local.roster.update(&list, membership_version);
     }
 }

@@ -24,11 +24,10 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::RaftState;
 use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, StreamAppendResult};
-use openraft::storage::Snapshot;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::consensus::instance::RaftInstance;
-use crate::group::{Group, GroupName, LogId, Membership, Types, Vote};
+use crate::group::{Group, GroupName, LogId, SnapshotOf, Types, Vote};
 use crate::protocol::codec::broken;
 use crate::protocol::transport::RpcFailure;
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
@@ -36,9 +35,6 @@ use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 /// The future of openraft's reply to a dispatched append request.
 pub(super) type PendingAppendReply<G> =
     BoxFuture<'static, Result<StreamAppendResult<Types<G>>, RpcFailure>>;
-
-type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
-type SnapshotOf<G> = Snapshot<CommittedLeader<G>, Membership, <G as Group>::State>;
 
 /// Serializes leader messages, per group.
 #[derive(Debug, Default)]

@@ -12,8 +12,8 @@ use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
 use raft_state::Versioned;
 use tracing::{Instrument as _, Span};
 
-use super::Server;
 use super::dispatch::{PendingAppendReply, validate};
+use super::{Server, required};
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::leader::propose_locally;
 use crate::consensus::slot::InstanceSlot;
@@ -72,10 +72,7 @@ impl Server {
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
-        let header = message
-            .header
-            .as_ref()
-            .ok_or_else(|| invalid("no header"))?;
+        let header = required(message.header.as_ref())?;
         let payload = &message.payload;
         if message.kind() == Kind::Join {
             let joiner = decode_request(payload)?;
@@ -141,11 +138,11 @@ impl Server {
                 .validate_vote_request::<G>(state, &request)
                 .map(|()| request.received::<G>(*state.vote_ref()))
         });
-        let question = validated.await.map_err(broken)??;
+        let request = validated.await.map_err(broken)??;
         let response = if message.kind() == Kind::Vote {
-            running.raft.vote(question).await
+            running.raft.vote(request).await
         } else {
-            running.raft.pre_vote(question).await
+            running.raft.pre_vote(request).await
         };
         reply(&response.map_err(broken)?)
     }
@@ -159,10 +156,8 @@ impl Server {
         if joiner != (source.to_u64(), self.local.member.id.0) {
             return Err(InvalidRpc::SenderMismatch.into());
         }
-        let Some(running) = slot
-            .running()
-            .filter(|running| running.generation == header.generation)
-        else {
+        let running = slot.running();
+        let Some(running) = running.filter(|it| it.generation == header.generation) else {
             return Err(refused("another generation runs here"));
         };
         if G::NAME == GroupName::Control {
@@ -210,10 +205,7 @@ impl Server {
         message: &Message,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let (_group, source) = self.group(message.header.as_ref())?;
-        let header = message
-            .header
-            .as_ref()
-            .ok_or_else(|| invalid("no header"))?;
+        let header = required(message.header.as_ref())?;
         checksum::verify_request(message)?;
         let running = Self::target(slot, header)?;
         self.local.mark_seen(source.node);
@@ -270,7 +262,7 @@ impl Server {
         (first, source): (SnapshotChunk, MemberId),
         mut rest: BoxStream<'_, Result<SnapshotChunk, RpcFailure>>,
     ) -> Result<Reply, RpcFailure> {
-        let header = first.header.as_ref().ok_or_else(|| invalid("no header"))?;
+        let header = required(first.header.as_ref())?;
         let running = Self::target(slot, header)?;
         let SnapshotHeader {
             vote,

@@ -51,13 +51,10 @@ pub struct Server {
     pub(crate) local: Arc<LocalState>,
     pub(crate) control: Arc<InstanceSlot<ControlGroup>>,
     pub(crate) state: Arc<InstanceSlot<MemoryGroup>>,
-    /// This member's cluster generation and step-down state.
     pub(crate) generation_status: watch::Receiver<ClusterGenerationStatus>,
     /// Passes yield requests to the control group's supervisor.
     pub(crate) yield_requests: mpsc::Sender<YieldRequest>,
-    /// Serializes the messages from leaders, per group.
     pub(crate) dispatch_locks: Arc<DispatchLocks>,
-    /// Gives access to the applied state of the state group.
     pub(crate) hub: Arc<ChangeHub>,
     /// The health of the control group's store.
     pub(crate) storage: watch::Receiver<StorageHealth>,
@@ -83,7 +80,6 @@ impl Server {
         })
     }
 
-    /// The validator for the RPCs from `sender`.
     fn validator_for(&self, sender: MemberId) -> RpcValidator {
         RpcValidator {
             sender,
@@ -116,23 +112,18 @@ impl Server {
         if self.local.kind_of(source.node) == MemberKind::Witness {
             return Err(invalid("a witness cannot send a yield request"));
         }
-        if self
-            .local
-            .is_implausible_generation(request.rank.cluster_generation.generation, source.node)
-        {
+        let (local, claimed) = (&self.local, request.rank.cluster_generation);
+        if local.is_implausible_generation(claimed.generation, source.node) {
             return Err(invalid("the cluster generation is implausibly high"));
         }
         let generation = message.header.as_ref().map(|header| header.generation);
         if sender.is_none_or(|sender| sender.name != request.rank.name)
-            || generation != Some(request.rank.cluster_generation.to_wire())
+            || generation != Some(claimed.to_wire())
         {
             return Err(invalid("a member may send this request only for itself"));
         }
-        let (reply_sender, reply_receiver) = oneshot::channel();
-        let yield_request = YieldRequest {
-            request,
-            reply: reply_sender,
-        };
+        let (reply, reply_receiver) = oneshot::channel();
+        let yield_request = YieldRequest { request, reply };
         let busy = |_| refused("another yield request is in progress");
         self.yield_requests.try_send(yield_request).map_err(busy)?;
         codec::reply(&await_yield_reply(reply_receiver).await?)
@@ -201,10 +192,8 @@ impl Server {
         let health = self.state.health(self.local.clock.now(), timeout);
         let leader = state.as_ref().and_then(RaftInstance::leader);
         let membership = control.as_ref().map(RaftInstance::committed_membership);
-        let membership = membership
-            .as_ref()
-            .and_then(|membership| membership.log_id().as_ref());
-        let runs = |id: Option<MemberId>| newest(id.map(|id| id.incarnation).into_iter());
+        let membership = membership.as_ref().and_then(|it| it.log_id().as_ref());
+        let runs = |id: Option<MemberId>| number(id.map(|id| id.incarnation));
         let is_initialized = control
             .as_ref()
             .map_or(!generation_status.is_blank, RaftInstance::is_initialized);
@@ -236,13 +225,9 @@ impl Server {
             name: self.local.member.name.to_string(),
             protocol: version::PROTOCOL,
             software: version::SOFTWARE.to_owned(),
-            life: newest(self.incarnations(requester.id)),
-            life_in_force: newest(self.last_active_incarnation(requester.id).into_iter()),
-            control_life: newest(
-                control
-                    .and_then(|group| group.voting_incarnation(requester.id))
-                    .into_iter(),
-            ),
+            life: number(self.incarnations(requester.id).max()),
+            life_in_force: number(self.last_active_incarnation(requester.id)),
+            control_life: number(control.and_then(|group| group.voting_incarnation(requester.id))),
             dismissal: None,
             trouble: self.fault(),
             unix_s: self.local.clock.unix_millis() / 1_000,
@@ -303,18 +288,11 @@ impl Server {
     /// The newest incarnation of `node` that has voted or published sessions. It is remembered after that incarnation
     /// has left the groups, and across state generations.
     fn last_active_incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        let control = self
-            .control
-            .running()
-            .and_then(|group| group.voting_incarnation(node));
-        let state = self
-            .state
-            .running()
-            .and_then(|group| group.voting_incarnation(node));
-        let published = self
-            .hub
-            .applied_state()
-            .with_state(|state| state.last_batch(node));
+        let control = self.control.running();
+        let control = control.and_then(|group| group.voting_incarnation(node));
+        let state = self.state.running();
+        let state = state.and_then(|group| group.voting_incarnation(node));
+        let published = self.hub.with_state(|state| state.last_batch(node));
         let published = published.map(|(incarnation, _)| incarnation);
         let newest = [control, state, published].into_iter().flatten().max();
         self.local.record_active_incarnation(node, newest)
@@ -336,7 +314,7 @@ impl Server {
     /// Checks the cluster ID, protocol version and sender in `header`, and returns the addressed group and the sender's
     /// ID.
     fn group(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), RpcFailure> {
-        let header = header.ok_or_else(|| invalid("no header"))?;
+        let header = required(header)?;
         if header.cluster_id != self.local.cluster_id {
             return Err(refused("the request is for another cluster"));
         }
@@ -362,10 +340,8 @@ impl Server {
             .running()
             .ok_or_else(|| refused(format!("the {} group does not run here", G::NAME)))?;
         if header.generation != running.generation {
-            return Err(refused(format!(
-                "generation {} runs here",
-                running.generation
-            )));
+            let reason = format!("generation {} runs here", running.generation);
+            return Err(refused(reason));
         }
         if header.target != running.id.to_u64() {
             return Err(refused("the request is for another member or incarnation"));
@@ -374,8 +350,13 @@ impl Server {
     }
 }
 
-fn newest(incarnations: impl Iterator<Item = Incarnation>) -> u32 {
-    incarnations.max().map_or(0, |incarnation| incarnation.0)
+fn required(header: Option<&Header>) -> Result<&Header, RpcFailure> {
+    header.ok_or_else(|| invalid("no header"))
+}
+
+/// The incarnation's number in a hello reply; 0 for none.
+fn number(incarnation: Option<Incarnation>) -> u32 {
+    incarnation.map_or(0, |incarnation| incarnation.0)
 }
 
 /// Waits for the supervisor's reply to a yield request, but no longer than the requester does. Between two cluster

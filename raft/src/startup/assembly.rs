@@ -100,11 +100,8 @@ pub async fn start_in<S: KvStore>(
     local.started_isolated = started_isolated;
     #[cfg(feature = "mutants")]
     if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
-        (
-            local.store_incarnation,
-            local.store_is_behind,
-            local.started_isolated,
-        ) = (None, false, false);
+        local.store_incarnation = None;
+        (local.store_is_behind, local.started_isolated) = (false, false);
     }
     let mut recovered = StoreContent::claim(&mut store, incarnation)?;
     *local.latest_cluster_generation.get_mut() = store.latest_cluster_generation();
@@ -231,15 +228,10 @@ fn start_control(
 
 /// Creates the control state publisher, starting from the committed state in the store.
 fn publisher_of(parts: &GroupParts) -> ControlStatePublisher {
-    let (known, membership_version) = (
-        parts.recovered.committed_state(),
-        parts.recovered.membership_version(),
-    );
+    let known = parts.recovered.committed_state();
+    let version = parts.recovered.membership_version();
     parts.local.set_cluster_version(known.cluster_version());
-    parts
-        .local
-        .roster
-        .update(known.members(), membership_version);
+    parts.local.roster.update(known.members(), version);
     ControlStatePublisher {
         states: Arc::new(watch::Sender::new(known)),
         local: Arc::clone(&parts.local),
@@ -291,10 +283,8 @@ fn start_state(
         pending: Arc::clone(&pending),
         hub: Arc::clone(&hub),
     };
-    inner.spawn(
-        "publisher",
-        until_shutdown(inner.shutdown(), publisher.run()),
-    );
+    let publishing = until_shutdown(inner.shutdown(), publisher.run());
+    inner.spawn("publisher", publishing);
     StateGroup {
         local,
         slot: Arc::clone(&state.slot),

@@ -46,7 +46,6 @@ use storage::Storage;
 
 /// The number of worker threads of the Raft runtime: one for openraft, and one for incoming messages.
 const WORKER_THREADS: usize = 2;
-/// The name of the control group's store in the data directory.
 const CONTROL_STORE_NAME: &str = "control";
 /// The capacity of the queue of certificate renewal requests. An operator sends one at a time.
 const MAX_QUEUED_RENEWALS: usize = 4;
@@ -72,11 +71,8 @@ pub async fn start(
     check_marker(&control_store(&plan))?;
     let incarnations = determine_incarnations(&plan, &provisional, secured.as_ref()).await?;
     // Bind before the incarnation is recorded: a member whose port is in use is restarted repeatedly.
-    let listeners = bind(std::mem::replace(
-        &mut plan.listen,
-        Listen::Bound(Vec::new()),
-    ))
-    .await?;
+    let listen = std::mem::replace(&mut plan.listen, Listen::Bound(Vec::new()));
+    let listeners = bind(listen).await?;
     let mut local = LocalState::new(&plan, incarnations.current, clock)?;
     // Two voters need each other's votes, so neither can vote twice, and each has what the other lacks. Whether the
     // store really has two voters is known only once it is open.
@@ -186,10 +182,7 @@ fn load_tls(files: TlsFiles, cluster: &str, member_name: &Name) -> Result<TlsSet
 
 /// Checks that the certificates and keys named in `plan` are usable. An error names the faulty file.
 pub fn check_identity(plan: &ClusterPlan) -> Result<(), StartError> {
-    let me = plan
-        .members
-        .iter()
-        .find(|member| member.id == plan.local_id);
+    let me = plan.members.iter().find(|it| it.id == plan.local_id);
     if let Some((files, me)) = plan.tls.clone().zip(me) {
         load_tls(files, &plan.cluster_id, &me.name)?.signer?;
     }
@@ -218,7 +211,6 @@ struct PreparedStart {
     local: Arc<LocalState>,
     secured: Option<TlsSetup>,
     listeners: Vec<TcpListener>,
-    /// The path of the control group's store.
     path: PathBuf,
     store: ReopeningStore,
     recovered: StoreContent<ControlGroup>,
@@ -284,10 +276,8 @@ async fn shut_down_group<G: Group>(slot: &InstanceSlot<G>) {
 fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster, StartError> {
     let (local, secured) = (prepared.local, prepared.secured);
     if local.suspected_rollback.is_some() {
-        inner.spawn(
-            "rollback check",
-            clear_rollback_marker(Arc::clone(&local), prepared.path),
-        );
+        let check = clear_rollback_marker(Arc::clone(&local), prepared.path);
+        inner.spawn("rollback check", check);
     }
     let grpc = GrpcTransport::new(&local, secured.as_ref().map(|secured| &secured.tls));
     let peers: Peers = Arc::new(grpc.clone());
@@ -349,8 +339,7 @@ fn start_membership_task(
         renewals: requests,
         unsaved: None,
     };
-    let shutdown = inner.shutdown();
-    let running = task.run(shutdown);
+    let running = task.run(inner.shutdown());
     inner.spawn("membership", running);
     Membership {
         control,

@@ -8,7 +8,7 @@ use std::path::Path;
 use nix::errno::Errno;
 
 use super::engine::EngineError;
-use crate::error::StoreError;
+use crate::error::{StoreError, root_cause};
 
 /// Runs an engine `call`, and converts its error or panic into a `StoreError`. Engines panic on some kinds of
 /// corruption and disk failure, and are never used after a panic.
@@ -23,13 +23,11 @@ pub(super) fn call_engine<T>(
             path: path.to_owned(),
         }),
         Ok(Err(EngineError::Io(source))) => Err(io_error(path, source)),
-        Err(panic) => Err(damaged(
-            path,
-            format!(
-                "its files are inconsistent: {}",
-                panic_message(panic.as_ref())
-            ),
-        )),
+        Err(panic) => {
+            let message = panic_message(panic.as_ref());
+            let reason = format!("its files are inconsistent: {message}");
+            Err(damaged(path, reason))
+        }
     }
 }
 
@@ -62,13 +60,9 @@ pub(super) fn io_error(path: &Path, source: io::Error) -> StoreError {
 
 pub(crate) fn unwritable(path: &Path, cause: &dyn std::error::Error) -> StoreError {
     // The outer messages repeat the path, and give advice for a failed start.
-    let mut root = cause;
-    while let Some(inner) = root.source() {
-        root = inner;
-    }
     StoreError::Unwritable {
         path: path.to_owned(),
-        reason: root.to_string(),
+        reason: root_cause(cause).to_string(),
     }
 }
 

@@ -31,7 +31,6 @@ pub(crate) struct Lock {
 }
 
 impl Lock {
-    /// The path of the lock file.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -79,10 +78,7 @@ fn lock_within(path: &Path, tries: u32) -> io::Result<Option<Lock>> {
 /// Locks the data directory for this process, so that no other process allocates incarnations in it or frees its
 /// reserved space.
 pub(crate) fn lock_data_dir(data_dir: &Path) -> Result<Lock, StoreError> {
-    let unusable = |source| StoreError::Io {
-        path: data_dir.to_owned(),
-        source,
-    };
+    let unusable = |source| io_error(data_dir, source);
     let lock = lock_within(&data_dir.join("process"), PROCESS_LOCK_TRIES).map_err(unusable)?;
     if let Err(error) = deny_other_users(data_dir) {
         tracing::warn!(%error, folder = %data_dir.display(), "other users on this machine may be able to read the configuration");

@@ -34,10 +34,8 @@ impl StorageHealth {
         if let Some(full) = &self.blocked {
             return Some(full.error.clone());
         }
-        if self
-            .writing_since
-            .is_some_and(|since| now.saturating_since(since) > HUNG_WRITE_AFTER)
-        {
+        let is_hung = |since| now.saturating_since(since) > HUNG_WRITE_AFTER;
+        if self.writing_since.is_some_and(is_hung) {
             return Some("the disk of the control group's store does not answer".to_owned());
         }
         let headroom = self.headroom?;

@@ -53,9 +53,7 @@ pub(crate) fn next_incarnation(
             io::Error::other("incarnation numbers are exhausted: remove this member and join again")
         })?
         .saturating_add(skip);
-    Ok(Incarnation(
-        external.map_or(counted, |external| external.max(counted)),
-    ))
+    Ok(Incarnation(external.unwrap_or(0).max(counted)))
 }
 
 /// Durably records in `directory` that `incarnation` uses it.
@@ -75,9 +73,7 @@ pub(crate) fn mark_outdated(path: &Path, founded: Incarnation) -> io::Result<()>
 /// Whether [`mark_outdated`] was called for this content of the store.
 pub(crate) fn is_marked_outdated(path: &Path, founded: Option<Incarnation>) -> io::Result<bool> {
     let marked = number_file::read(&path.join(OUTDATED_FILE))?;
-    Ok(founded.is_some_and(
-        |it| matches!(marked, StoredNumber::Value(number) if number == u64::from(it.0)),
-    ))
+    Ok(founded.is_some_and(|it| marked == StoredNumber::Value(it.0.into())))
 }
 
 /// The incarnation that last used `directory`. A damaged file is logged and gives `None`; the other members and the

@@ -96,14 +96,11 @@ impl Journal {
     /// Writes `changes`, and waits until they are synced.
     pub(crate) async fn write(&self, changes: Vec<Change>) -> io::Result<()> {
         let (done, written) = oneshot::channel();
-        self.submit(
-            changes,
-            Box::new(move |result| {
-                // The receiver is gone if the Raft instance was stopped.
-                let _caller_gone = done.send(result);
-            }),
-        )
-        .await;
+        let done = Box::new(move |result: io::Result<()>| {
+            // The receiver is gone if the Raft instance was stopped.
+            let _caller_gone = done.send(result);
+        });
+        self.submit(changes, done).await;
         written.await.unwrap_or_else(|_| Err(stopped()))
     }
 

@@ -38,13 +38,8 @@ impl From<RaftLogId> for LogId {
 
 impl From<LogId> for RaftLogId {
     fn from(id: LogId) -> Self {
-        Self::new(
-            LeaderId {
-                term: id.term,
-                node_id: id.leader,
-            },
-            id.index,
-        )
+        let (term, node_id) = (id.term, id.leader);
+        Self::new(LeaderId { term, node_id }, id.index)
     }
 }
 
@@ -167,10 +162,8 @@ pub(super) fn decode_snapshot<G: Group>(
             snapshot.membership.into(),
         ),
     };
-    Ok((
-        meta,
-        G::State::decode(&snapshot.state).map_err(io::Error::other)?,
-    ))
+    let state = G::State::decode(&snapshot.state).map_err(io::Error::other)?;
+    Ok((meta, state))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
+use openraft::{OptionalSend, RaftTypeConfig};
 use parking_lot::RwLock;
 
 use super::codec::encode;
@@ -22,7 +22,8 @@ use super::keyspace::{Change, Key};
 use super::layout::{encode_entry, encode_log_id, encode_vote};
 use super::sync_position::{SyncPosition, SyncReporter};
 use crate::group::{
-    Entry, Group, LogId, LogPosition, MAX_MESSAGE_BYTES, SnapshotMeta, Types, Vote, position,
+    Entry, Group, LogId, LogPosition, MAX_MESSAGE_BYTES, SnapshotMeta, Types, Vote, command_of,
+    position,
 };
 
 mod recovered;
@@ -51,25 +52,13 @@ pub(crate) struct LogStore<G: Group> {
     sync_reporter: SyncReporter,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Log<G: Group> {
     entries: BTreeMap<u64, Entry<G>>,
     purged: Option<LogId<G>>,
     committed: Option<LogId<G>>,
     vote: Option<Vote<G>>,
     unreplicated: UnreplicatedCommits<G>,
-}
-
-impl<G: Group> Default for Log<G> {
-    fn default() -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            purged: None,
-            committed: None,
-            vote: None,
-            unreplicated: UnreplicatedCommits::default(),
-        }
-    }
 }
 
 impl<G: Group> Log<G> {
@@ -83,6 +72,11 @@ impl<G: Group> Log<G> {
 /// A snapshot's metadata and state.
 pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 
+/// The last entry that `snapshot` covers.
+fn last_covered<G: Group>(snapshot: Option<&StoredSnapshot<G>>) -> Option<LogId<G>> {
+    snapshot.and_then(|(meta, _)| meta.last_log_id)
+}
+
 /// The error for an attempt to truncate committed entries, the last safeguard against losing them.
 #[derive(Debug, thiserror::Error)]
 #[error("refusing to truncate the log from index {from}: entries up to {agreed} are committed")]
@@ -92,7 +86,6 @@ struct TruncatesCommitted {
 }
 
 impl<G: Group> LogStore<G> {
-    /// An empty log in memory.
     pub(crate) fn in_memory() -> Self {
         Self {
             log: Arc::default(),
@@ -149,11 +142,8 @@ impl<G: Group> RaftLogReader<Types<G>> for LogStore<G> {
         range: R,
     ) -> Result<Vec<Entry<G>>, io::Error> {
         let log = self.log.read();
-        Ok(log
-            .entries
-            .range(range)
-            .map(|(_, entry)| entry.clone())
-            .collect())
+        let entries = log.entries.range(range);
+        Ok(entries.map(|(_, entry)| entry.clone()).collect())
     }
 
     /// Returns the entries from `start` that fit in `MAX_APPEND_BYTES`, and at least one.
@@ -304,11 +294,7 @@ const fn delete(index: u64) -> Change {
 
 /// The approximate encoded size of `entry` in bytes.
 fn size<G: Group>(entry: &Entry<G>) -> usize {
-    ENTRY_OVERHEAD_BYTES
-        + match &entry.payload {
-            EntryPayload::Normal(command) => G::size(command),
-            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-        }
+    ENTRY_OVERHEAD_BYTES + command_of::<G>(entry).map_or(0, G::size)
 }
 
 #[cfg(test)]

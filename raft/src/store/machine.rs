@@ -15,7 +15,7 @@ use super::journal::Journal;
 use super::keyspace::{Change, Key};
 use super::log::{StoredSnapshot, encode_snapshot};
 use crate::group::probe::GroupProbe;
-use crate::group::{Group, LogId, Membership, SnapshotMeta, StoredMembership, Types};
+use crate::group::{Group, LogId, Membership, SnapshotMeta, SnapshotOf, StoredMembership, Types};
 
 /// Receives every state change, in order, on the Raft thread. Implementations must not block.
 pub(crate) trait Observer<G: Group>: Send + Sync + 'static {
@@ -26,7 +26,7 @@ pub(crate) trait Observer<G: Group>: Send + Sync + 'static {
 }
 
 /// A group's applied state, shared between the state machine and its readers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct AppliedState<G: Group> {
     current: Mutex<IndexedState<G::State>>,
 }
@@ -39,21 +39,12 @@ struct IndexedState<S> {
     index: u64,
 }
 
-impl<G: Group> Default for AppliedState<G> {
-    fn default() -> Self {
-        Self {
-            current: Mutex::default(),
-        }
-    }
-}
-
 impl<G: Group> AppliedState<G> {
     /// A clone of the current state, which is cheap for both groups.
     pub(crate) fn state(&self) -> G::State {
         self.current.lock().state.clone()
     }
 
-    /// The checksum of the current state.
     pub(crate) fn checksum(&self) -> raft_state::Checksum {
         G::checksum(&self.current.lock().state)
     }
@@ -151,10 +142,8 @@ impl<G: Group> StateMachine<G> {
 
     fn apply_one(&mut self, entry: crate::group::Entry<G>) -> G::Outcome {
         let log_id = entry.log_id();
-        let content = self
-            .probe
-            .as_ref()
-            .map(|probe| probe.content_of::<G>(&entry.payload));
+        let probe = self.probe.as_ref();
+        let content = probe.map(|probe| probe.content_of::<G>(&entry.payload));
         let outcome = self.apply_payload(log_id, entry.payload);
         if let (Some(probe), Some(content)) = (&self.probe, content) {
             probe.applied::<G>(&log_id, content, &self.applied.current.lock().state);
@@ -244,9 +233,7 @@ impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<CommittedLeader<G>, Membership, G::State>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<G>>, io::Error> {
         if self.journal.is_none() {
             // For an in-memory group the live state is newer than any stored snapshot, and a stored one would duplicate
             // everything that changes later.
@@ -266,8 +253,6 @@ impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
     }
 }
 
-type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
-
 fn index_of<G: Group>(last: Option<LogId<G>>) -> u64 {
     last.map_or(0, |last| last.index())
 }
@@ -286,9 +271,7 @@ pub(crate) struct SnapshotBuilder<G: Group> {
 impl<G: Group> RaftSnapshotBuilder<Types<G>> for SnapshotBuilder<G> {
     type SnapshotData = G::State;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> Result<Snapshot<CommittedLeader<G>, Membership, G::State>, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<G>, io::Error> {
         self.snapshot
             .advance(&self.journal, &self.meta, &self.state)
             .await?;
@@ -327,9 +310,8 @@ impl<G: Group> CurrentSnapshot<G> {
             return Ok(());
         }
         let bytes = encode_snapshot::<G>(meta, state)?;
-        journal
-            .write(vec![Change::Put(Key::Snapshot, bytes)])
-            .await?;
+        let change = Change::Put(Key::Snapshot, bytes);
+        journal.write(vec![change]).await?;
         *self.stored.lock() = Some((meta.clone(), state.clone()));
         Ok(())
     }

@@ -8,7 +8,6 @@ use super::files;
 /// The result of reading a file that holds one number.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum StoredNumber {
-    /// The file does not exist.
     Missing,
     /// The file is truncated, or does not contain a number.
     Damaged,

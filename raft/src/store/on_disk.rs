@@ -13,6 +13,7 @@ use raft_state::ClusterGeneration;
 use types::ClusterVersion;
 
 use super::classify_error::{call_engine, damaged, engine_closed, io_error, is_disk_fault};
+use super::codec::decode;
 use super::directory::Lock;
 use super::engine::{Engine, EngineError, RawChange};
 use super::incarnation::{last_incarnation, record_incarnation};
@@ -41,7 +42,7 @@ pub(crate) struct DiskStore {
     engine: Option<Box<dyn Engine>>,
     ledger: Ledger,
     watermark: Watermark,
-    reached: GenerationMarker,
+    generation_marker: GenerationMarker,
     /// The cluster version in the marker file.
     version: ClusterVersion,
     /// A vote was written since the last [`KvStore::sync`].
@@ -68,19 +69,19 @@ impl DiskStore {
     /// Opens or creates the store in `path`. A store written by another engine is refused and left unchanged. An
     /// oversized store is rebuilt.
     pub(crate) fn open(path: &Path, kind: StoreKind) -> Result<Self, StoreError> {
+        let io = |source| io_error(path, source);
         let lock = directory::lock(path)
-            .map_err(|source| io_error(path, source))?
+            .map_err(io)?
             .ok_or_else(|| StoreError::InUse {
                 path: path.to_owned(),
             })?;
         // The store directory may not exist yet, so measure free space at the lock file next to it.
-        let (free, _) =
-            files::free_and_total_bytes(lock.path()).map_err(|source| io_error(path, source))?;
+        let (free, _) = files::free_and_total_bytes(lock.path()).map_err(io)?;
         check_free_space(path, free, START_BYTES)?;
-        if !directory::recover_replacement(path).map_err(|source| io_error(path, source))? {
+        if !directory::recover_replacement(path).map_err(io)? {
             let ledger = Ledger::default();
             build(path, kind, &ledger.initial_records(), &ledger)?;
-            directory::install_staged(path).map_err(|source| io_error(path, source))?;
+            directory::install_staged(path).map_err(io)?;
         }
         let version = version::check_marker(path)?;
         let found = call_engine(path, || StoreKind::detect(path))?;
@@ -93,14 +94,14 @@ impl DiskStore {
         }
         let opened = open_and_verify(path, kind)?;
         let (cluster_generation, has_data) = opened.cluster_generation;
-        let reached = GenerationMarker::open(path, cluster_generation, has_data);
+        let generation_marker = GenerationMarker::open(path, cluster_generation, has_data);
         let mut store = Self {
             path: path.to_owned(),
             kind,
             engine: Some(opened.engine),
             ledger: opened.ledger,
             watermark: opened.watermark,
-            reached: reached.map_err(|source| io_error(path, source))?,
+            generation_marker: generation_marker.map_err(io)?,
             version,
             has_voted: false,
             failed: None,
@@ -110,8 +111,8 @@ impl DiskStore {
         };
         // A killed process may have left writes in the page cache. They are readable, so make them durable.
         store.sync()?;
-        let settled = store.watermark.sync_and_switch_slot();
-        settled.map_err(|source| store.record_failure(io_error(path, source)))?;
+        let synced = store.watermark.sync_and_switch_slot();
+        synced.map_err(|source| store.record_failure(io_error(path, source)))?;
         match store.rebuild_if_wasteful() {
             // The store is still usable, only oversized.
             Err(error) if store.engine.is_some() => {
@@ -163,10 +164,10 @@ impl DiskStore {
 
     /// Copies the last incarnation and the cluster version to the new store's folder.
     fn copy_markers(&self) -> Result<(), StoreError> {
-        let site = directory::staging_path(&self.path);
+        let staging = directory::staging_path(&self.path);
         last_incarnation(&self.path)
-            .and_then(|last| last.map_or(Ok(()), |last| record_incarnation(&site, last)))
-            .and_then(|()| version::write_marker(&site, self.version))
+            .and_then(|last| last.map_or(Ok(()), |last| record_incarnation(&staging, last)))
+            .and_then(|()| version::write_marker(&staging, self.version))
             .map_err(|source| io_error(&self.path, source))
     }
 
@@ -186,8 +187,8 @@ impl DiskStore {
         // Check before writing: the engines do not handle a full disk well.
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         self.check_space(bytes, reserve)?;
-        let followed = self.reached.record_changes(changes);
-        followed.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
+        let recorded = self.generation_marker.record_changes(changes);
+        recorded.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
         if self.version < ClusterVersion::NEWEST
             && let Some(raised) = changes.iter().filter_map(version::of_change).max()
             && raised > self.version
@@ -262,27 +263,27 @@ impl KvStore for DiskStore {
     }
 
     fn latest_cluster_generation(&self) -> Option<ClusterGeneration> {
-        self.reached.latest()
+        self.generation_marker.latest()
     }
 
     fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
         let key = key.to_bytes();
-        let Some(sealed) = self.with_engine(|engine| engine.get(&key))? else {
+        let Some(checksummed) = self.with_engine(|engine| engine.get(&key))? else {
             return Ok(None);
         };
         let changed = || format!("{} does not match its checksum", ledger::name(&key));
         let (value, _) =
-            ledger::verify_record(&key, &sealed).ok_or_else(|| self.damaged(changed()))?;
+            ledger::verify_record(&key, &checksummed).ok_or_else(|| self.damaged(changed()))?;
         Ok(Some(value.to_vec()))
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let mut entries = Vec::new();
-        for (key, sealed) in self.with_engine(|engine| engine.scan())? {
+        for (key, checksummed) in self.with_engine(|engine| engine.scan())? {
             if let Some(index) = Key::entry_index(&key) {
                 let changed = || format!("entry {index} does not match its checksum");
-                let (value, _) =
-                    ledger::verify_record(&key, &sealed).ok_or_else(|| self.damaged(changed()))?;
+                let (value, _) = ledger::verify_record(&key, &checksummed)
+                    .ok_or_else(|| self.damaged(changed()))?;
                 entries.push((index, value.to_vec()));
             }
         }
@@ -294,13 +295,7 @@ impl KvStore for DiskStore {
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        let (free, total) = files::free_and_total_bytes(&self.path)
-            .map_err(|source| io_error(&self.path, source))?;
-        Ok(Headroom {
-            free,
-            total,
-            needed: self.reserve_bytes,
-        })
+        measure_headroom(&self.path, self.reserve_bytes)
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
@@ -323,8 +318,22 @@ impl KvStore for DiskStore {
     }
 }
 
+/// Measures the file system of `path`, on which `needed` bytes must stay free.
+pub(super) fn measure_headroom(path: &Path, needed: u64) -> Result<Headroom, StoreError> {
+    let (free, total) = files::free_and_total_bytes(path).map_err(|error| io_error(path, error))?;
+    Ok(Headroom {
+        free,
+        total,
+        needed,
+    })
+}
+
 /// Returns `NoSpace` for the store at `path` if fewer than `needed_bytes` are free.
-fn check_free_space(path: &Path, free_bytes: u64, needed_bytes: u64) -> Result<(), StoreError> {
+pub(super) fn check_free_space(
+    path: &Path,
+    free_bytes: u64,
+    needed_bytes: u64,
+) -> Result<(), StoreError> {
     if free_bytes < needed_bytes {
         return Err(StoreError::NoSpace {
             path: path.to_owned(),
@@ -351,13 +360,10 @@ fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreE
     watermark.check(ledger.head()).map_err(to_damaged)?;
     let value = |key: Key| {
         let key = key.to_bytes();
-        let sealed = records.iter().find(|(found, _)| **found == *key);
-        sealed.and_then(|(_, sealed)| ledger::verify_record(&key, sealed))
+        let checksummed = records.iter().find(|(found, _)| **found == *key);
+        checksummed.and_then(|(_, checksummed)| ledger::verify_record(&key, checksummed))
     };
-    let cluster_generation = value(Key::ClusterGeneration)
-        .map(|(value, _)| Change::Put(Key::ClusterGeneration, value.to_vec()));
-    let cluster_generation =
-        cluster_generation.and_then(|cluster_generation| cluster_generation.cluster_generation());
+    let cluster_generation = value(Key::ClusterGeneration).and_then(|(it, _)| decode(it).ok());
     let has_entries = records
         .iter()
         .any(|(key, _)| Key::entry_index(key).is_some());
@@ -377,22 +383,20 @@ fn build(
     content: &[RawChange],
     ledger: &Ledger,
 ) -> Result<(), StoreError> {
-    let site = directory::staging_path(path);
-    let io = |source| io_error(&site, source);
-    files::remove_directory(&site).map_err(io)?;
-    files::create_private_directory(&site).map_err(io)?;
-    let records = call_engine(&site, || {
-        let mut engine = kind.open(&site)?;
+    let staging = directory::staging_path(path);
+    let io = |source| io_error(&staging, source);
+    files::remove_directory(&staging).map_err(io)?;
+    files::create_private_directory(&staging).map_err(io)?;
+    let records = call_engine(&staging, || {
+        let mut engine = kind.open(&staging)?;
         engine.apply(content)?;
         engine.sync()?;
         engine.scan()
     })?;
     if Ledger::read(&records).as_ref() != Ok(ledger) {
-        return Err(damaged(
-            &site,
-            "the rebuilt store differs from the original".to_owned(),
-        ));
+        let reason = "the rebuilt store differs from the original";
+        return Err(damaged(&staging, reason.to_owned()));
     }
-    Watermark::create(&site, ledger.head()).map_err(io)?;
-    files::sync_directory(&site).map_err(io)
+    Watermark::create(&staging, ledger.head()).map_err(io)?;
+    files::sync_directory(&staging).map_err(io)
 }

@@ -44,14 +44,7 @@ pub(crate) fn open_or_replace(
             );
             Ok(open(path, kind, incarnation)?)
         }
-        Err(
-            error @ (StoreError::NoSpace { .. }
-            | StoreError::Unwritable { .. }
-            | StoreError::Unsupported(_)
-            | StoreError::OtherKind { .. }
-            | StoreError::InUse { .. }
-            | StoreError::Io { .. }),
-        ) => Err(error.into()),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -16,10 +16,10 @@ use std::path::PathBuf;
 use raft_state::ClusterGeneration;
 
 use super::classify_error::{damaged, io_error, unwritable};
+use super::directory;
 use super::keyspace::{Change, Headroom, Key, KvStore};
 use super::ledger::Head;
-use super::on_disk::{DiskStore, RESERVE_BYTES};
-use super::{directory, files};
+use super::on_disk::{DiskStore, RESERVE_BYTES, measure_headroom};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 
@@ -101,10 +101,8 @@ impl ReopeningStore {
     fn reopen(&self) -> Result<DiskStore, StoreError> {
         // The disk may be unmounted for repair. Opening would then create an empty store.
         if !directory::exists(&self.path) {
-            return Err(io_error(
-                &self.path,
-                io::Error::other("its directory is missing"),
-            ));
+            let missing = io::Error::other("its directory is missing");
+            return Err(io_error(&self.path, missing));
         }
         directory::probe(&self.path)?;
         let mut store = DiskStore::open(&self.path, self.kind)?;
@@ -204,13 +202,7 @@ impl KvStore for ReopeningStore {
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        let (free, total) = files::free_and_total_bytes(&self.path)
-            .map_err(|source| io_error(&self.path, source))?;
-        Ok(Headroom {
-            free,
-            total,
-            needed: RESERVE_BYTES,
-        })
+        measure_headroom(&self.path, RESERVE_BYTES)
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {

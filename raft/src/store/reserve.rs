@@ -11,7 +11,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use super::classify_error::io_error;
 use super::files;
+use super::on_disk::check_free_space;
 use crate::error::StoreError;
 
 const FILE: &str = "reserve";
@@ -29,10 +31,7 @@ pub(crate) fn ensure_startup_space(data_dir: &Path) -> Result<(), StoreError> {
 }
 
 fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
-    let unusable = |source| StoreError::Io {
-        path: data_dir.to_owned(),
-        source,
-    };
+    let unusable = |source| io_error(data_dir, source);
     let free = || files::free_and_total_bytes(data_dir).map(|(free, _)| free);
     files::create_directory(data_dir).map_err(unusable)?;
     let found = free().map_err(unusable)?;
@@ -52,15 +51,7 @@ fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreErro
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(unusable(error)),
     }
-    let free_bytes = free().map_err(unusable)?;
-    if free_bytes < needed_bytes {
-        return Err(StoreError::NoSpace {
-            path: data_dir.to_owned(),
-            free_bytes,
-            needed_bytes,
-        });
-    }
-    Ok(())
+    check_free_space(data_dir, free().map_err(unusable)?, needed_bytes)
 }
 
 /// Creates the reserve file, as large as the disk allows. A failure is only logged: after a start on a full disk, the

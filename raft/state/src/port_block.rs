@@ -42,8 +42,8 @@ pub fn preassigned(node: NodeId, nodes: &[NodeId]) -> Vec<u16> {
     sorted.dedup();
     match sorted.iter().position(|id| *id == node) {
         Some(0) if sorted.len() == 1 => (0..PREASSIGNED).collect(),
-        Some(place @ 0..=1) => (0..PREASSIGNED)
-            .filter(|block| usize::from(block % 2) == place)
+        Some(parity @ 0..=1) => (0..PREASSIGNED)
+            .filter(|block| usize::from(block % 2) == parity)
             .collect(),
         Some(2..) | None => Vec::new(),
     }

@@ -31,6 +31,8 @@ mod probing;
 mod reconfigure;
 mod simulated_failure;
 
+use core::time::Duration;
+
 use types::{Epoch, Instant, PeerState};
 
 pub use self::action::{Action, Cause, DetectionSource, DualActive, Report, StateName, Transition};
@@ -95,7 +97,6 @@ pub struct Group {
     highest_epoch: Epoch,
     /// The highest epoch known in the router's other redundancy groups.
     other_groups_epoch: Epoch,
-    /// The epoch that this node claimed last.
     last_claimed_epoch: Epoch,
     /// The end of the start hold.
     ready_at: Instant,
@@ -161,9 +162,7 @@ impl Group {
 
     /// The members' virtual routers, in the order of the plan.
     pub fn routers(&self) -> impl Iterator<Item = (MemberId, &VirtualRouter)> {
-        self.members
-            .iter()
-            .map(|member| (member.id, &member.router))
+        self.members.iter().map(|it| (it.id, &it.router))
     }
 
     /// The end of the hold time after startup, before which this node does not take over.
@@ -256,19 +255,13 @@ impl Group {
             }
             Event::Recall => self.request_role_back(),
             Event::Release(reason) => {
-                let down = self.plan.interval.active_down_interval(self.plan.priority);
                 // A peer without heartbeats may be dead, so wait less before taking the role back.
-                let downs = if self.peer.current_claim().is_some() {
-                    3
-                } else {
-                    1
-                };
-                self.hand_over(Cause::Release(reason), now + down * downs, now)
+                let has_peer = self.peer.current_claim().is_some();
+                let hold = self.down_interval() * if has_peer { 3 } else { 1 };
+                self.hand_over(Cause::Release(reason), now + hold, now)
             }
-            Event::Tracked(penalty) => self.update_penalties(|weight| weight.penalty = penalty),
-            Event::Maintenance(begins) => {
-                self.update_penalties(|weight| weight.in_maintenance = begins)
-            }
+            Event::Tracked(penalty) => self.update_penalties(|it| it.penalty = penalty),
+            Event::Maintenance(begins) => self.update_penalties(|it| it.in_maintenance = begins),
             Event::Late(lateness) => {
                 if let Role::Backup(backup) = &mut self.role {
                     backup.allow_for_lateness(lateness, self.plan.interval.duration(), now);
@@ -319,14 +312,10 @@ impl Group {
                 actions
             }
             Role::Active { .. } => {
-                let is_over = self
-                    .simulated_failure
-                    .is_some_and(|silence| silence.ends_at <= now);
-                let mut actions = if is_over {
-                    self.end_simulated_failure()
-                } else {
-                    Vec::new()
-                };
+                let mut actions = Vec::new();
+                if self.simulated_failure.is_some_and(|it| it.ends_at <= now) {
+                    actions.extend(self.end_simulated_failure());
+                }
                 actions.extend(self.drive_all(RouterEvent::Tick, now));
                 actions.extend(self.reassert_if_due(now));
                 actions
@@ -365,11 +354,13 @@ impl Group {
 
     /// Passes `event` to every member whose link is up. The others stay in Initialize.
     fn drive_all(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
-        self.members
-            .iter_mut()
-            .filter(|member| member.link_up)
-            .flat_map(|member| member.drive(event, now))
-            .collect()
+        let linked = self.members.iter_mut().filter(|it| it.link_up);
+        linked.flat_map(|it| it.drive(event, now)).collect()
+    }
+
+    /// The `Active_Down_Interval` at the configured priority.
+    fn down_interval(&self) -> Duration {
+        self.plan.interval.active_down_interval(self.plan.priority)
     }
 
     fn announce_all(&self) -> impl Iterator<Item = Action> {

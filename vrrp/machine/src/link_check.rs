@@ -21,7 +21,7 @@ pub const TICK: Duration = Duration::from_millis(200);
 /// Hellos per tick. The VLANs of a larger trunk take turns, each at least once in [`MAX_PERIOD`] ticks.
 const HELLOS_PER_TICK: usize = 16;
 const MAX_PERIOD: u32 = 10;
-/// Hello periods without a hello after which the peer counts as unheard.
+/// Hello periods without a hello after which the peer counts as absent.
 const MISSED: u32 = 3;
 /// The networks of one device on which an answering host is kept under observation.
 const MAX_OBSERVED: usize = 4;
@@ -122,10 +122,8 @@ impl DeviceCheck {
     /// Advances the timers. Returns hellos, and at most two probes to stay below the ARP inspection limits of switches.
     pub fn tick(&mut self, seen: Observed<'_>) -> Vec<Transmit> {
         self.ticks = self.ticks.wrapping_add(1);
-        self.peer = self
-            .peer
-            .map(|(mac, age)| (mac, age + 1))
-            .filter(|(_, age)| seen.has_carrier && *age < MISSED);
+        let aged = self.peer.map(|(mac, age)| (mac, age + 1));
+        self.peer = aged.filter(|(_, age)| seen.has_carrier && *age < MISSED);
         let period = self.networks.len().div_ceil(HELLOS_PER_TICK);
         let period = u32::try_from(period)
             .unwrap_or(MAX_PERIOD)
@@ -146,17 +144,11 @@ impl DeviceCheck {
             }
         }
         let may_search = self.reached().count() < MAX_OBSERVED;
-        let due = self
-            .networks
-            .iter_mut()
-            .filter_map(|it| Some((it.1.probe_priority(may_search)?, it)));
+        let networks = self.networks.iter_mut();
+        let due = networks.filter_map(|it| Some((it.1.probe_priority(may_search)?, it)));
         if let Some((_, (&interface, network))) = due.max_by_key(|(priority, _)| *priority) {
-            frames.extend(
-                network
-                    .probe()
-                    .into_iter()
-                    .map(|host| Transmit::Probe(interface, host)),
-            );
+            let hosts = network.probe().into_iter();
+            frames.extend(hosts.map(|host| Transmit::Probe(interface, host)));
         }
         self.advance_trial(seen);
         frames
@@ -196,10 +188,8 @@ impl DeviceCheck {
 
     /// Some of the hosts that this node probes in vain. A peer that has just started may know none.
     pub fn unanswered(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
-        let hosts = self
-            .networks
-            .iter()
-            .flat_map(|(id, it)| it.unanswered().map(|host| (*id, host)));
+        let networks = self.networks.iter();
+        let hosts = networks.flat_map(|(id, it)| it.unanswered().map(|host| (*id, host)));
         hosts.take(MAX_UNANSWERED)
     }
 

@@ -74,7 +74,6 @@ pub struct Tracker {
     interval: Duration,
     next_probe_at: Instant,
     reachability: NeighborReachability,
-    /// Whether the last probe is still unanswered.
     awaiting_reply: bool,
     /// The number of consecutive unanswered probes.
     misses: u32,

@@ -105,11 +105,8 @@ impl Driver {
     }
 
     fn advertise(&mut self, member: MemberId, priority: Priority) {
-        let interval = self
-            .group
-            .routers()
-            .find(|(id, _)| *id == member)
-            .map(|(_, router)| router.plan().interval);
+        let router = self.group.routers().find(|(id, _)| *id == member);
+        let interval = router.map(|(_, router)| router.plan().interval);
         if let Some(interval) = interval
             && let Some(member) = self.members.get_mut(usize::from(member.0))
         {
@@ -120,15 +117,14 @@ impl Driver {
     fn report(&mut self, report: &Report, done: &StepRecord, now: Instant) {
         let event = match *report {
             Report::Transition(change) => {
+                let peer_state = self.peer.map(|it| it.state);
                 let transition = Transition {
                     from: change.from,
                     to: change.to,
                     epoch: change.epoch,
                     cause: change.cause,
                     is_peer_process_gone: self.links.is_refused()
-                        || self
-                            .peer
-                            .is_some_and(|it| it.state == PeerState::Initialize),
+                        || peer_state == Some(PeerState::Initialize),
                     is_link_lost: links_down(self.former_active_penalty(change.to)) > 0,
                     dual_active: self
                         .last_dual_active
@@ -187,7 +183,7 @@ impl Driver {
     pub(super) fn emit_event(&mut self, event: Event) {
         self.next_status_at = Instant::START;
         if let Err(lost) = self.outputs.events.offer(event) {
-            // The outlet counts the dropped event; the log shows which one it was.
+            // The mailbox counts the dropped event; the log shows which one it was.
             tracing::error!(?lost, "VRRP event queue is full");
         }
     }

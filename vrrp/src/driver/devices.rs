@@ -14,15 +14,11 @@ impl Driver {
             return;
         }
         let is_active = self.is_advertising();
-        self.link_checks
-            .configure(self.requests.link_checks.load_full());
-        self.link_checks
-            .tick(&self.members, is_active, &mut self.buffer, now);
-        if self
-            .members
-            .iter()
-            .any(|it| it.has_carrier && it.link_up == self.link_checks.is_dead(it.device()))
-        {
+        let checks = &mut self.link_checks;
+        checks.configure(self.requests.link_checks.load_full());
+        checks.tick(&self.members, is_active, &mut self.buffer, now);
+        let mut with_carrier = self.members.iter().filter(|it| it.has_carrier);
+        if with_carrier.any(|it| it.link_up == checks.is_dead(it.device())) {
             self.check_devices(now);
         }
         if self.status.load().link_checks != self.link_checks.status {
@@ -38,12 +34,9 @@ impl Driver {
             if self.requests.is_leaving(&member.plan) {
                 continue;
             }
+            let without_carrier = &self.requests.without_carrier;
             member.has_carrier = member.port().is_some_and(FramePort::has_device)
-                && !self
-                    .requests
-                    .without_carrier
-                    .load()
-                    .contains(&member.plan.device)
+                && !without_carrier.load().contains(&member.plan.device)
                 && self.monitor.is_up(member.device());
             let up = member.has_carrier
                 && !self.link_checks.is_dead(member.device())

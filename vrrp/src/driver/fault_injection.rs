@@ -25,11 +25,8 @@ impl Driver {
     /// Ends the injected fault once the peer has taken the role or is gone, or the deadline has passed.
     pub(super) fn clear_expired_fault(&mut self, now: Instant) {
         let is_taken = self.peer.is_none_or(|peer| peer.state == PeerState::Active);
-        if self
-            .injected_fault
-            .take_if(|injected_fault| is_taken || now >= injected_fault.ends_at)
-            .is_some()
-        {
+        let has_ended = |fault: &mut InjectedFault| is_taken || now >= fault.ends_at;
+        if self.injected_fault.take_if(has_ended).is_some() {
             self.dispatch(MachineEvent::InjectedFault(false), now);
             self.check_devices(now);
         }

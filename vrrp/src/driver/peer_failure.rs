@@ -27,20 +27,14 @@ pub(super) struct PeerWatch {
 
 impl Driver {
     pub(super) fn drain_liveness(&mut self, now: Instant) {
-        let own = self
-            .is_advertising()
-            .then(|| self.group.claim(false, now).boot);
+        let is_active = self.is_advertising();
+        let own = is_active.then(|| self.group.claim(false, now).boot);
         let mut has_replied = false;
         for member in &mut self.members {
             let mut hellos = Vec::new();
             let other = |frame: &[u8]| hellos.extend(self.link_checks.parse(frame));
-            has_replied |= member.liveness.receive(
-                &member.plan,
-                own,
-                self.watch.target,
-                &mut self.buffer,
-                other,
-            );
+            let (plan, asked, buffer) = (&member.plan, self.watch.target, &mut self.buffer);
+            has_replied |= member.liveness.receive(plan, own, asked, buffer, other);
             for hello in hellos {
                 self.link_checks.receive(member, hello);
             }
@@ -80,11 +74,8 @@ impl Driver {
             }
         }
         if let Some(boot) = target {
-            for member in self
-                .members
-                .iter_mut()
-                .filter(|it| it.link_up && it.plan.advertises)
-            {
+            let members = self.members.iter_mut();
+            for member in members.filter(|it| it.link_up && it.plan.advertises) {
                 member.liveness.ask(&member.plan, boot);
             }
         }
@@ -102,10 +93,8 @@ impl Driver {
     }
 
     fn declare_failed(&mut self, since: Instant, now: Instant) {
-        let verified = self
-            .members
-            .iter()
-            .filter(|it| it.liveness.path.state() != PathState::Unknown);
+        let members = self.members.iter();
+        let verified = members.filter(|it| it.liveness.path.state() != PathState::Unknown);
         for member in verified.map(|it| it.id).collect::<Vec<_>>() {
             // An advertisement in the second half of this time, while the probes were sent, overrules them.
             self.dispatch(MachineEvent::RouterSilent(member, (now - since) * 2), now);

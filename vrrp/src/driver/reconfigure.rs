@@ -24,14 +24,11 @@ impl Driver {
     }
 
     fn reconfigure(&mut self, wanted: &BoundSettings, now: Instant) -> Result<(), StartError> {
-        let plan = self
-            .plan
-            .for_machine(&wanted.settings, self.group.claim(false, now).boot)?;
+        let boot = self.group.claim(false, now).boot;
+        let plan = self.plan.for_machine(&wanted.settings, boot)?;
         let origins: Vec<_> = wanted.members.iter().map(|it| self.origin(it)).collect();
-        let actions = self
-            .group
-            .reconfigure(plan, &origins, now)
-            .map_err(StartError::Group)?;
+        let actions = self.group.reconfigure(plan, &origins, now);
+        let actions = actions.map_err(StartError::Group)?;
 
         let mut before = std::mem::take(&mut self.members);
         for ((id, bound), origin) in (0..u8::MAX).map(MemberId).zip(&wanted.members).zip(origins) {
@@ -40,7 +37,7 @@ impl Driver {
                 .position(|it| origin == MemberOrigin::Kept(it.id));
             let mut member = kept.map_or_else(
                 || Member::new(id, bound.clone(), self.plan.checksum),
-                |place| before.swap_remove(place),
+                |index| before.swap_remove(index),
             );
             member.id = id;
             if let MemberOrigin::Added { link_up } = origin {
@@ -63,11 +60,8 @@ impl Driver {
     }
 
     fn origin(&self, wanted: &BoundMember) -> MemberOrigin {
-        match self
-            .members
-            .iter()
-            .find(|it| wanted.plan.is_same_router(&it.plan))
-        {
+        let mut members = self.members.iter();
+        match members.find(|it| wanted.plan.is_same_router(&it.plan)) {
             Some(member) => MemberOrigin::Kept(member.id),
             None => MemberOrigin::Added {
                 link_up: wanted.port.is_some() && self.monitor.is_up(&wanted.plan.device),

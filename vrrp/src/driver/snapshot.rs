@@ -72,7 +72,9 @@ impl Driver {
     }
 
     fn snapshot(&self, now: Instant) -> GroupStatus {
-        let routers = self.group.routers().map(|(_, router)| router);
+        let members = self.members.iter().zip(self.group.routers());
+        let members = members.map(|(member, (_, router))| member.status(router));
+        let neighbor_skew = self.neighbors.detection_skew();
         GroupStatus {
             group: self.plan.group.clone(),
             node: self.plan.node,
@@ -87,11 +89,8 @@ impl Driver {
             effective_priority: self.group.effective_priority().get(),
             penalty: self.group.total_penalty(),
             detection_skew: match self.requests.penalty().lost {
-                0 => self.neighbors.detection_skew(),
-                _ => self
-                    .neighbors
-                    .detection_skew()
-                    .max(CONDITION_DETECTION_SKEW),
+                0 => neighbor_skew,
+                _ => neighbor_skew.max(CONDITION_DETECTION_SKEW),
             },
             preempt: self.plan.settings.preempt,
             interval: self.plan.settings.interval,
@@ -112,12 +111,7 @@ impl Driver {
                 switchover_reason: claim.parting,
             }),
             is_peer_alive: self.peer.is_some() && self.peer_alive_until.is_some(),
-            members: self
-                .members
-                .iter()
-                .zip(routers)
-                .map(|(member, router)| member.status(router))
-                .collect(),
+            members: members.collect(),
             neighbors: self.neighbors.status(),
             links: self.links.status(),
             link_checks: Arc::clone(&self.link_checks.status),

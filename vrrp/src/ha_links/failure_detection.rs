@@ -25,10 +25,8 @@ const MAX_TIMEOUT_DOUBLINGS: u8 = 4;
 /// A link's stall timeout returns to its initial value after this long without a stall.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
-/// The current state of one link.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LinkSample {
-    /// The peer's IP address on the link.
     pub(super) peer_address: IpAddr,
     pub(super) progress: Progress,
 }
@@ -49,25 +47,20 @@ impl FailureDetector {
         now: Instant,
     ) -> Option<BTreeSet<IpAddr>> {
         self.links.resize_with(links.len(), LinkProgress::default);
+        let progress = || links.clone().map(|link| link.progress);
         let best = Progress {
-            received: links
-                .clone()
-                .filter_map(|link| link.progress.received)
-                .max(),
-            echoed: links.clone().filter_map(|link| link.progress.echoed).max(),
+            received: progress().filter_map(|it| it.received).max(),
+            echoed: progress().filter_map(|it| it.echoed).max(),
         };
-        for (lane, link) in self.links.iter_mut().zip(links.clone()) {
-            lane.update(link.progress, best, now);
+        for (state, link) in self.links.iter_mut().zip(links.clone()) {
+            state.update(link.progress, best, now);
         }
         let all = self.links.iter().zip(links.clone());
-        let living = all.filter_map(|(lane, link)| (!lane.is_dead).then_some(link.peer_address));
+        let living = all.filter_map(|(state, link)| (!state.is_dead).then_some(link.peer_address));
         let is_dead =
             |end: &IpAddr| living.clone().count() > 0 && living.clone().all(|other| other != *end);
-        let dead: BTreeSet<_> = links
-            .clone()
-            .map(|link| link.peer_address)
-            .filter(is_dead)
-            .collect();
+        let addresses = links.clone().map(|link| link.peer_address);
+        let dead: BTreeSet<_> = addresses.filter(is_dead).collect();
         (dead != self.dead).then(|| {
             self.dead.clone_from(&dead);
             dead
@@ -91,13 +84,13 @@ impl LinkProgress {
     fn update(&mut self, own: Progress, best: Progress, now: Instant) {
         let inward = self.inward.stall_time(own.received, best.received);
         let outward = self.outward.stall_time(own.echoed, best.echoed);
-        let stands_for = inward.max(outward);
-        if stands_for >= STALL_TIMEOUT {
+        let stall = inward.max(outward);
+        if stall >= STALL_TIMEOUT {
             self.last_stalled_at = now;
         } else if now - self.last_stalled_at >= BACKOFF_RESET_AFTER {
             self.timeout_doublings = 0;
         }
-        let is_dead = stands_for >= STALL_TIMEOUT * (1 << self.timeout_doublings);
+        let is_dead = stall >= STALL_TIMEOUT * (1 << self.timeout_doublings);
         match (std::mem::replace(&mut self.is_dead, is_dead), is_dead) {
             (false, true) => self.died_at = now,
             (true, false) if now - self.died_at < MAX_CONGESTION_STALL => {

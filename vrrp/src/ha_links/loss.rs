@@ -41,10 +41,9 @@ impl RecentLoss {
     /// The share of heartbeats that did not arrive, 0 to 1.
     #[expect(clippy::cast_precision_loss, reason = "a ratio for display")]
     pub(super) fn loss(&self, arrivals: HeartbeatCounts) -> f64 {
-        let received = arrivals
-            .received
-            .saturating_sub(self.previous_period.received);
-        let lost = arrivals.lost.saturating_sub(self.previous_period.lost);
+        let before = self.previous_period;
+        let received = arrivals.received.saturating_sub(before.received);
+        let lost = arrivals.lost.saturating_sub(before.lost);
         if lost == 0 {
             return 0.0;
         }
@@ -53,12 +52,9 @@ impl RecentLoss {
 
     /// The percentage of heartbeats lost while the link was up; 0 while too few were lost to be significant.
     pub(super) fn scattered_percent(&self, arrivals: HeartbeatCounts) -> u8 {
-        let received = arrivals
-            .received
-            .saturating_sub(self.previous_period.received);
-        let scattered = arrivals
-            .scattered
-            .saturating_sub(self.previous_period.scattered);
+        let before = self.previous_period;
+        let received = arrivals.received.saturating_sub(before.received);
+        let scattered = arrivals.scattered.saturating_sub(before.scattered);
         if scattered < MIN_SCATTERED_LOSSES {
             return 0;
         }

@@ -2,26 +2,25 @@
 
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::time::Duration;
 
-use types::{Instant, Name};
+use types::Instant;
 use wire::icmp::Echo;
 
 use super::failure_detection::LinkSample;
 use super::loss::{HeartbeatCounts, RecentLoss};
+use crate::event::Event;
 use crate::link::LinkTracker;
-use crate::peer_socket::{EchoPort, HeartbeatPort};
+use crate::peer_socket::PeerSocket;
 use crate::plan::{LinkPlan, StartError};
 use crate::status::LinkStatus;
 
 /// The maximum number of ICMP packets read at a time.
 const MAX_ICMP_READS: usize = 16;
 
-/// The sockets, state and counters of one HA link.
 #[derive(Debug)]
 pub(super) struct Link {
     plan: LinkPlan,
-    port: HeartbeatPort,
+    port: PeerSocket,
     pub(super) tracker: LinkTracker,
     /// Pings the peer's kernel. `None` if no raw socket is available; a stalled peer process then counts as dead.
     pinger: Option<KernelPinger>,
@@ -33,7 +32,6 @@ pub(super) struct Link {
     pub(super) undecoded: u64,
     /// Whether a port unreachable error is pending. It takes effect once all earlier heartbeats have been read.
     refusal_pending: bool,
-    /// The link state that was last reported.
     reported_up: bool,
     up_transitions: u64,
     recent_loss: RecentLoss,
@@ -47,17 +45,9 @@ pub(super) struct Link {
 /// machine sends no reply.
 #[derive(Debug)]
 struct KernelPinger {
-    port: EchoPort,
+    port: PeerSocket,
     echo: Echo,
     sequence: u16,
-}
-
-/// A change of an HA link's state, to be reported as an event.
-#[derive(Debug)]
-pub(crate) struct LinkChange {
-    pub(crate) name: Name,
-    pub(crate) up: bool,
-    pub(crate) rtt: Option<Duration>,
 }
 
 /// The result of reading an HA link's heartbeat socket.
@@ -66,14 +56,13 @@ pub(super) enum Arrival {
     Datagram(usize),
     /// The peer's kernel returned port unreachable. More datagrams may be pending.
     Refusal,
-    /// No datagram is pending.
     Nothing,
 }
 
 impl Link {
     /// Opens the link's sockets. `boot` identifies this incarnation of the process.
     pub(super) fn open(plan: &LinkPlan, boot: u64) -> Result<Self, StartError> {
-        let port = HeartbeatPort::open(plan.local, plan.remote, plan.device.as_deref());
+        let port = PeerSocket::heartbeats(plan);
         Ok(Self {
             port: port.map_err(|cause| StartError::Link {
                 link: plan.name.clone(),
@@ -139,14 +128,14 @@ impl Link {
 
     /// Checks the link's timeout. Returns whether the link is up, and the change if its state differs from the last
     /// report.
-    pub(super) fn check(&mut self, now: Instant) -> (bool, Option<LinkChange>) {
+    pub(super) fn check(&mut self, now: Instant) -> (bool, Option<Event>) {
         self.ping_if_due(now);
         self.recent_loss.update(self.arrivals(), now);
         let up = self.tracker.check(now);
         let has_changed = up != self.reported_up;
         self.reported_up = up;
         self.up_transitions += u64::from(has_changed && up);
-        let change = has_changed.then(|| LinkChange {
+        let change = has_changed.then(|| Event::HaLink {
             name: self.plan.name.clone(),
             up,
             rtt: self.tracker.rtt(),
@@ -172,10 +161,8 @@ impl Link {
 
     /// When the peer's kernel must be pinged, or the link times out.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let ping = self
-            .tracker
-            .next_ping_at()
-            .filter(|_| self.pinger.is_some());
+        let ping = self.tracker.next_ping_at();
+        let ping = ping.filter(|_| self.pinger.is_some());
         ping.into_iter().chain(self.tracker.timeout_at()).min()
     }
 
@@ -206,7 +193,6 @@ impl Link {
         }
     }
 
-    /// The descriptors to poll for input.
     pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let kernel = self.pinger.as_ref();
         let echoes = kernel.and_then(|kernel| kernel.port.readable());
@@ -244,7 +230,7 @@ impl Link {
 
 impl KernelPinger {
     fn open(link: &LinkPlan, boot: u64) -> Option<Self> {
-        match EchoPort::open(link.local, link.remote, link.device.as_deref()) {
+        match PeerSocket::echoes(link) {
             Ok(port) => Some(Self {
                 port,
                 echo: Echo::new(link.remote.ip(), u16::try_from(boot & 0xffff).unwrap_or(0)),

@@ -20,7 +20,6 @@ const HEALTHY_HTTP_STATUS: Range<u16> = 200..400;
 #[derive(Debug)]
 pub(super) struct ProbeSockets {
     pub(super) device: Device,
-    /// The source address of the probes.
     pub(super) source: IpAddr,
     /// The socket for ARP replies or neighbour advertisements from the on-link neighbour.
     presence: FramePort,
@@ -29,11 +28,9 @@ pub(super) struct ProbeSockets {
     page: Option<HttpProbe>,
     /// The random start of the probes' sequence numbers, so that replies cannot be forged off-path.
     sequence_base: u64,
-    /// The status code of the last HTTP response.
     pub(super) http_status: Option<u16>,
 }
 
-/// The result of reading the probe sockets.
 #[derive(Debug, Default)]
 pub(super) struct ProbeReplies {
     /// The on-link neighbour's MAC address, if it replied.
@@ -145,7 +142,6 @@ impl ProbeSockets {
         }
     }
 
-    /// The descriptors to poll for input.
     pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let ports = std::iter::once(&self.presence).chain(&self.replies);
         ports.map(FramePort::readable)

@@ -15,35 +15,24 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
         router.extend(neighbor_settings(bgp, neighbor));
         let (address, [v4, v6]) = (neighbor.address, &mut families);
         let family = if address.is_ipv4() { v4 } else { v6 };
-        let line = |words: String| Stanza::line(format!("neighbor {address} {words}"));
-        for (way, map) in [
+        let line = |setting: &str| Stanza::line(format!("neighbor {address} {setting}"));
+        for (direction, map) in [
             ("in", RouteMap::inbound(bgp, neighbor)),
             ("out", RouteMap::outbound(inputs, bgp, neighbor)),
         ] {
-            let name = map.define(way, &mut text);
-            family.push(line(format!("route-map {name} {way}")).replaceable());
+            let name = map.define(direction, &mut text);
+            family.push(line(&format!("route-map {name} {direction}")).replaceable());
         }
-        family.extend(
-            prefix_limit(neighbor)
-                .map(|limit| line("maximum-prefix".to_owned()).with_value(&limit)),
-        );
-        family.extend(
-            neighbor
-                .next_hop_self
-                .then(|| line("next-hop-self".to_owned())),
-        );
-        family.push(line("activate".to_owned()));
+        family.extend(prefix_limit(neighbor).map(|it| line("maximum-prefix").with_value(&it)));
+        family.extend(neighbor.next_hop_self.then(|| line("next-hop-self")));
+        family.push(line("activate"));
     }
     for (name, inner) in ["ipv4", "ipv6"].into_iter().zip(families) {
-        router.push(Stanza::block(
-            format!("address-family {name} unicast"),
-            inner,
-        ));
+        let head = format!("address-family {name} unicast");
+        router.push(Stanza::block(head, inner));
     }
-    text.push(Stanza::block(
-        format!("router bgp {}", bgp.local_as),
-        router,
-    ));
+    let head = format!("router bgp {}", bgp.local_as);
+    text.push(Stanza::block(head, router));
     text
 }
 
@@ -57,10 +46,8 @@ pub(super) fn bfdd_config(inputs: PlanInputs<'_>) -> Option<Vec<Stanza>> {
             format!("detect-multiplier {multiplier}"),
         ];
         let name = format!("profile {}", neighbor.address);
-        Some(Stanza::block(
-            name,
-            inner.map(|it| Stanza::line(it).replaceable()),
-        ))
+        let inner = inner.map(|it| Stanza::line(it).replaceable());
+        Some(Stanza::block(name, inner))
     });
     let profiles: Vec<_> = profiles.collect();
     (!profiles.is_empty()).then(|| vec![Stanza::block("bfd", profiles)])
@@ -84,10 +71,8 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     // FRR 10 changed the default, and would reject the routes of a transparent route server (RFC 7947 §2.2.2).
     let first_as = (inputs.version.major >= 10)
         .then(|| Stanza::line("no bgp enforce-first-as").startup_only());
-    lines
-        .chain(first_as)
-        .chain(graceful_restart_settings(bgp))
-        .collect()
+    let restart = graceful_restart_settings(bgp);
+    lines.chain(first_as).chain(restart).collect()
 }
 
 /// The graceful restart settings. The capability is negotiated only when a session starts, so a change restarts the
@@ -100,9 +85,7 @@ fn graceful_restart_settings(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
         RestartMode::Enabled => vec![RESTART.to_owned(), format!("{RESTART} preserve-fw-state")],
     };
     lines.push(format!("{RESTART} restart-time {}", bgp.restart_time_s));
-    lines
-        .into_iter()
-        .map(|line| Stanza::line(line).startup_only())
+    lines.into_iter().map(|it| Stanza::line(it).startup_only())
 }
 
 fn neighbor_settings(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
@@ -110,32 +93,26 @@ fn neighbor_settings(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = 
     let hops = neighbor.multihop_ttl.filter(|_| is_external);
     let has_timers =
         (neighbor.keepalive_s, neighbor.hold_time_s) != (bgp.hold_time_s / 3, bgp.hold_time_s);
-    let words = [
+    let (source, password) = (neighbor.local_address, neighbor.password.as_ref());
+    let settings = [
         Some(format!("remote-as {}", neighbor.remote_as)),
         Some(format!("timers connect {}", neighbor.connect_retry_s)),
         has_timers.then(|| format!("timers {} {}", neighbor.keepalive_s, neighbor.hold_time_s)),
         neighbor.is_passive.then(|| "passive".to_owned()),
-        neighbor
-            .local_address
-            .map(|it| format!("update-source {it}")),
-        neighbor
-            .password
-            .as_ref()
-            .map(|it| format!("password {it}")),
+        source.map(|it| format!("update-source {it}")),
+        password.map(|it| format!("password {it}")),
         hops.map(|hops| format!("ebgp-multihop {hops}")),
         neighbor.bfd.map(|_| "bfd".to_owned()),
         neighbor.bfd.map(|_| format!("bfd profile {address}")),
         neighbor.is_shut_down.then(|| "shutdown".to_owned()),
     ];
-    let words = words.into_iter().flatten();
-    words.map(move |words| Stanza::line(format!("neighbor {address} {words}")))
+    let settings = settings.into_iter().flatten();
+    settings.map(move |setting| Stanza::line(format!("neighbor {address} {setting}")))
 }
 
 fn prefix_limit(neighbor: &BgpNeighbor) -> Option<String> {
-    let limit = format!(
-        "{} {}",
-        neighbor.maximum_prefixes?, neighbor.prefixes_warning_percent
-    );
+    let maximum = neighbor.maximum_prefixes?;
+    let limit = format!("{maximum} {}", neighbor.prefixes_warning_percent);
     Some(match neighbor.prefixes_restart_min {
         Some(minutes) => format!("{limit} restart {minutes}"),
         None => limit,
@@ -144,20 +121,16 @@ fn prefix_limit(neighbor: &BgpNeighbor) -> Option<String> {
 
 /// The lines of an address family. Their route-maps are appended to `maps`.
 fn family(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<Stanza> {
-    let networks = bgp
-        .networks
-        .iter()
-        .filter(|it| it.addr().is_ipv6() == is_v6);
+    let networks = bgp.networks.iter();
+    let networks = networks.filter(|it| it.addr().is_ipv6() == is_v6);
     let sources = bgp.redistribute.iter().map(|it| {
         let source = source_name(it.source, is_v6);
         // Always name a route-map, even without a policy, because bgpd keeps the old one when a command names none.
         let map = RouteMap::filter(it.policy.as_deref(), is_v6, bgp.local_as).define(source, maps);
         Stanza::line(format!("redistribute {source}")).with_value(&format!("route-map {map}"))
     });
-    let own = networks
-        .map(|it| Stanza::line(format!("network {it}")))
-        .chain(sources);
+    let own = networks.map(|it| Stanza::line(format!("network {it}")));
     let paths = ["", "ibgp "].map(|kind| format!("maximum-paths {kind}{}", bgp.maximum_paths));
     let paths = paths.map(|line| Stanza::line(line).replaceable());
-    own.chain(paths).collect()
+    own.chain(sources).chain(paths).collect()
 }

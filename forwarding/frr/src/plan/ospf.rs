@@ -33,10 +33,8 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
         router.push("graceful-restart helper enable".to_owned());
     }
     if restarts_gracefully(inputs, ospf) {
-        router.push(format!(
-            "graceful-restart grace-period {}",
-            ospf.restart_time_s
-        ));
+        let period_s = ospf.restart_time_s;
+        router.push(format!("graceful-restart grace-period {period_s}"));
     }
     router.push("log-adjacency-changes".to_owned());
     let (mut text, is_v6) = (Vec::new(), ospf.version == OspfVersion::V3);
@@ -55,15 +53,11 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
     // Every punt interface always has a block, because FRR cannot remove one that is in use.
     let interfaces = inputs.interfaces.iter().map(|punt| {
         let entries = ospf.interfaces.iter().filter(|it| it.giid == punt.giid);
-        let secrets = entries
-            .clone()
-            .flat_map(|it| authentication(&it.authentication));
-        let words = entries.flat_map(interface_settings);
-        let inner = words.map(|words| Stanza::line(format!("{on_interface} {words}")));
-        Stanza::block(
-            format!("interface {}", device(punt.giid)),
-            secrets.chain(inner),
-        )
+        let secrets = entries.clone().map(|it| &it.authentication);
+        let settings = entries.flat_map(interface_settings);
+        let inner = settings.map(|it| Stanza::line(format!("{on_interface} {it}")));
+        let inner = secrets.flat_map(authentication).chain(inner);
+        Stanza::block(format!("interface {}", device(punt.giid)), inner)
     });
     let router = [id.startup_only()]
         .into_iter()
@@ -102,19 +96,13 @@ pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartL
         IpAddr::V6(ip) => ospf.version == OspfVersion::V3 && ip.is_unicast_link_local(),
     };
     let mut links = Vec::new();
-    for interface in ospf
-        .interfaces
-        .iter()
-        .filter(|it| !it.is_passive && restarts_gracefully(inputs, ospf))
-    {
-        let punt_interfaces = inputs
-            .interfaces
-            .iter()
-            .filter(|it| it.giid == interface.giid);
-        let sources = punt_interfaces
-            .flat_map(|it| &it.addresses)
-            .map(ipnet::IpNet::addr)
-            .filter(is_source);
+    let is_graceful = restarts_gracefully(inputs, ospf);
+    let interfaces = ospf.interfaces.iter();
+    for interface in interfaces.filter(|it| !it.is_passive && is_graceful) {
+        let punts = inputs.interfaces.iter();
+        let punts = punts.filter(|it| it.giid == interface.giid);
+        let addresses = punts.flat_map(|it| &it.addresses);
+        let sources = addresses.map(ipnet::IpNet::addr).filter(is_source);
         links.extend(sources.map(|source| RestartLink {
             router_id: inputs.protocols.router_id,
             interface: interface.clone(),
@@ -128,7 +116,7 @@ pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartL
 /// The authentication commands of an interface. An old secret is removed only after the new one is set, because ospfd
 /// does not authenticate while it has none.
 fn authentication(authentication: &OspfAuthentication) -> Vec<Stanza> {
-    let line = |words: &str| Stanza::line(format!("ip ospf {words}")).removed_last();
+    let line = |setting: &str| Stanza::line(format!("ip ospf {setting}")).removed_last();
     match authentication {
         OspfAuthentication::None => Vec::new(),
         OspfAuthentication::Simple(password) => vec![
@@ -147,19 +135,19 @@ fn authentication(authentication: &OspfAuthentication) -> Vec<Stanza> {
 }
 
 fn interface_settings(interface: &OspfInterface) -> Vec<String> {
-    let mut words = vec![
+    let mut settings = vec![
         format!("cost {}", interface.cost),
         format!("hello-interval {}", interface.hello_interval_s),
         format!("dead-interval {}", interface.dead_interval_s),
         format!("priority {}", interface.priority),
     ];
     if interface.network_type == NetworkType::PointToPoint {
-        words.push("network point-to-point".to_owned());
+        settings.push("network point-to-point".to_owned());
     }
     if interface.is_passive {
-        words.push("passive".to_owned());
+        settings.push("passive".to_owned());
     }
     // The area comes last, because setting it triggers the first hello.
-    words.push(format!("area {}", interface.area));
-    words
+    settings.push(format!("area {}", interface.area));
+    settings
 }

@@ -4,37 +4,24 @@ use config::valid::{Pim, PimInterface};
 
 use super::{PlanInputs, Stanza, device};
 
-pub(super) fn text(setting: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
+pub(super) fn text(inputs: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
     // Changed ranges restart pimd, which then classifies every group again. Its routes are held meanwhile.
-    let ranges = ["232.0.0.0/8".to_owned()]
-        .into_iter()
-        .chain(pim.ssm_ranges.iter().map(ToString::to_string));
-    let mut text: Vec<_> = ranges
-        .enumerate()
-        .map(|(index, range)| {
-            Stanza::line(format!(
-                "ip prefix-list ssm seq {} permit {range} le 32",
-                index + 1
-            ))
-            .startup_only()
-        })
-        .collect();
+    let configured = pim.ssm_ranges.iter().map(ToString::to_string);
+    let ranges = ["232.0.0.0/8".to_owned()].into_iter().chain(configured);
+    let mut text = Vec::new();
+    for (range, number) in ranges.zip(1_u32..) {
+        let line = format!("ip prefix-list ssm seq {number} permit {range} le 32");
+        text.push(Stanza::line(line).startup_only());
+    }
     text.push(Stanza::line("ip pim ssm prefix-list ssm").startup_only());
-    text.extend(
-        pim.rendezvous_points
-            .iter()
-            .map(|(range, address)| Stanza::line(format!("ip pim rp {address} {range}"))),
-    );
-    text.extend(setting.interfaces.iter().map(|punt_interface| {
-        let entries = pim
-            .interfaces
-            .iter()
-            .filter(|it| it.giid == punt_interface.giid);
-        Stanza::block(
-            format!("interface {}", device(punt_interface.giid)),
-            entries.flat_map(interface),
-        )
-    }));
+    for (range, address) in &pim.rendezvous_points {
+        text.push(Stanza::line(format!("ip pim rp {address} {range}")));
+    }
+    for punt in inputs.interfaces {
+        let entries = pim.interfaces.iter().filter(|it| it.giid == punt.giid);
+        let head = format!("interface {}", device(punt.giid));
+        text.push(Stanza::block(head, entries.flat_map(interface)));
+    }
     text
 }
 

@@ -50,11 +50,7 @@ impl<'a> RouteMap<'a> {
     pub(super) fn inbound(bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
         Self {
             neighbor: neighbor.address,
-            local_as: bgp.local_as,
-            policy: neighbor.inbound.as_deref(),
-            default_match: None,
-            role_attributes: Attributes::default(),
-            next_hop: None,
+            ..Self::filter(neighbor.inbound.as_deref(), false, bgp.local_as)
         }
     }
 
@@ -77,34 +73,26 @@ impl<'a> RouteMap<'a> {
 
     /// The route-map's name, which includes a hash of its content. A route-map is therefore never edited: a neighbour
     /// switches to a complete new one, and no route passes a partial one.
-    fn name(&self, way: &str) -> String {
+    fn name(&self, purpose: &str) -> String {
         let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text(""));
-        format!("{way}-{}-{:08x}", self.neighbor, content >> 32)
+        format!("{purpose}-{}-{:08x}", self.neighbor, content >> 32)
     }
 
     fn text(&self, name: &str) -> Vec<Stanza> {
         let Some(policy) = self.policy else {
-            let all = self.entry(
-                &format!("{name} permit 1"),
-                self.default_match.clone(),
-                Attributes::default(),
-            );
-            return vec![all];
+            let (head, clause) = (format!("{name} permit 1"), self.default_match.clone());
+            return vec![self.entry(&head, clause, Attributes::default())];
         };
-        let mut text: Vec<_> = policy
-            .iter()
-            .flat_map(|it| self.statement(name, it))
-            .collect();
+        let statements = policy.iter().flat_map(|it| self.statement(name, it));
+        let mut text: Vec<_> = statements.collect();
         // The final deny entry makes the route-map exist even if no statement applies to this family.
         text.push(Stanza::block(format!("route-map {name} deny 65535"), []));
         text
     }
 
     fn statement(&self, name: &str, statement: &Statement) -> Vec<Stanza> {
-        let (ip, list) = (
-            ip_keyword(self.neighbor),
-            format!("{name}-{}", statement.sequence),
-        );
+        let ip = ip_keyword(self.neighbor);
+        let list = format!("{name}-{}", statement.sequence);
         let prefixes = statement.prefixes.iter();
         let prefixes =
             prefixes.filter(|(prefix, _)| prefix.addr().is_ipv6() == self.neighbor.is_ipv6());
@@ -125,12 +113,9 @@ impl<'a> RouteMap<'a> {
         let condition =
             (!text.is_empty()).then(|| format!("match {ip} address prefix-list {list}"));
         let mut clauses = Vec::from_iter(condition);
+        let communities = &statement.communities;
         for (kind, command, values) in [
-            (
-                "community",
-                "community-list standard",
-                &statement.communities,
-            ),
+            ("community", "community-list standard", communities),
             ("as-path", "as-path access-list", &statement.as_paths),
         ] {
             text.extend(values.iter().zip(1_u32..).map(|(value, number)| {
@@ -139,10 +124,8 @@ impl<'a> RouteMap<'a> {
             clauses.extend((!values.is_empty()).then(|| format!("match {kind} {list}")));
         }
         if !statement.added_communities.is_empty() {
-            clauses.push(format!(
-                "set community {} additive",
-                statement.added_communities.join(" ")
-            ));
+            let added = statement.added_communities.join(" ");
+            clauses.push(format!("set community {added} additive"));
         }
         let head = match statement.permission {
             Permission::Allow => format!("{name} permit {}", statement.sequence),
@@ -158,16 +141,12 @@ impl<'a> RouteMap<'a> {
         clauses: impl IntoIterator<Item = String>,
         set: Attributes,
     ) -> Stanza {
-        let preference = self
-            .role_attributes
-            .local_preference
-            .or(set.local_preference);
-        let prepended = format!(" {}", self.local_as)
-            .repeat((set.prepend + self.role_attributes.prepend).into());
+        let role = self.role_attributes;
+        let preference = role.local_preference.or(set.local_preference);
+        let prepended = format!(" {}", self.local_as).repeat((set.prepend + role.prepend).into());
         let inner = [
             preference.map(|value| format!("set local-preference {value}")),
-            self.role_attributes
-                .med
+            role.med
                 .or(set.med)
                 .map(|value| format!("set metric {value}")),
             (!prepended.is_empty()).then(|| format!("set as-path prepend{prepended}")),
@@ -176,10 +155,7 @@ impl<'a> RouteMap<'a> {
                 IpAddr::V6(ip) => format!("set ipv6 next-hop global {ip}"),
             }),
         ];
-        let inner = clauses
-            .into_iter()
-            .chain(inner.into_iter().flatten())
-            .map(Stanza::line);
-        Stanza::block(format!("route-map {head}"), inner)
+        let inner = clauses.into_iter().chain(inner.into_iter().flatten());
+        Stanza::block(format!("route-map {head}"), inner.map(Stanza::line))
     }
 }

@@ -49,19 +49,16 @@ impl Stanza {
         self
     }
 
-    /// Marks the command as one that is applied only when the daemon starts.
     pub(super) const fn startup_only(mut self) -> Self {
         self.removal = Removal::OnRestart;
         self
     }
 
-    /// Marks the command to be removed only after its replacement is configured.
     pub(super) const fn removed_last(mut self) -> Self {
         self.removal = Removal::Last;
         self
     }
 
-    /// Marks the command as never explicitly removed.
     pub(super) const fn replaceable(mut self) -> Self {
         self.removal = Removal::Never;
         self
@@ -86,10 +83,8 @@ pub(crate) fn changes(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
 pub(crate) fn difference(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
     let only = |text: &[Stanza], other: &[Stanza]| -> Vec<Stanza> {
         let other: HashSet<_> = other.iter().collect();
-        text.iter()
-            .filter(|it| !other.contains(it))
-            .cloned()
-            .collect()
+        let missing = text.iter().filter(|it| !other.contains(it));
+        missing.cloned().collect()
     };
     changes(&only(old, new), &only(new, old))
 }
@@ -110,32 +105,25 @@ fn render(text: &[Stanza], is_included: fn(&Stanza) -> bool) -> Vec<String> {
 }
 
 fn startup_only_stanzas(text: &[Stanza]) -> Vec<&Stanza> {
-    let of = |stanza| match stanza {
-        &Stanza {
-            removal: Removal::OnRestart,
-            ..
-        } => vec![stanza],
-        Stanza { inner, .. } => inner
-            .as_deref()
-            .map(startup_only_stanzas)
-            .unwrap_or_default(),
-    };
-    text.iter().flat_map(of).collect()
+    let mut all = Vec::new();
+    for stanza in text {
+        if stanza.removal == Removal::OnRestart {
+            all.push(stanza);
+        } else if let Some(inner) = &stanza.inner {
+            all.extend(startup_only_stanzas(inner));
+        }
+    }
+    all
 }
 
 /// The commands that remove the stanzas of `old` that `new` lacks and whose removal time is `when`, in reverse order.
 fn removal_commands(old: &[Stanza], new: &[Stanza], when: Removal) -> Vec<String> {
     let new: BTreeMap<_, _> = new.iter().map(|it| (&it.line, &it.inner)).collect();
     let mut all = Vec::new();
-    for Stanza {
-        line,
-        inner,
-        removal,
-        ..
-    } in old.iter().rev()
-    {
-        match (inner, new.get(line)) {
-            (_, None) if *removal == when => all.push(match line.strip_prefix("no ") {
+    for stanza in old.iter().rev() {
+        let line = &stanza.line;
+        match (&stanza.inner, new.get(line)) {
+            (_, None) if stanza.removal == when => all.push(match line.strip_prefix("no ") {
                 Some(opposite) => opposite.to_owned(),
                 None => format!("no {line}"),
             }),

@@ -35,10 +35,8 @@ impl Nat {
     ) -> Result<Endpoint, DropReason> {
         let address = find(&mut self.addresses, external).ok_or(DropReason::NatNoAddress)?;
         let Some(kind) = SpaceKind::of(key.protocol) else {
-            return is_allowed(0)
-                .then(|| address.share(key, 0))
-                .flatten()
-                .ok_or(DropReason::NatConflict);
+            let outside = is_allowed(0).then(|| address.share(key, 0));
+            return outside.flatten().ok_or(DropReason::NatConflict);
         };
         if let Some(port) = address.shared_ports.get(key)
             && is_allowed(port)
@@ -67,17 +65,11 @@ impl Nat {
     ) -> Result<(), DropReason> {
         let address = find(&mut self.addresses, external).ok_or(DropReason::NatNoAddress)?;
         let Some(kind) = SpaceKind::of(key.protocol) else {
-            return address
-                .is_unused(key, 0)
-                .then_some(())
-                .ok_or(DropReason::NatConflict);
+            let is_unused = address.is_unused(key, 0);
+            return is_unused.then_some(()).ok_or(DropReason::NatConflict);
         };
-        address.reclaim(
-            kind,
-            now,
-            self.settings.linger,
-            super::RECLAIM_LIMIT_WHEN_EXHAUSTED,
-        );
+        let linger = self.settings.linger;
+        address.reclaim(kind, now, linger, super::RECLAIM_LIMIT_WHEN_EXHAUSTED);
         let space = address.space(kind);
         let has_port = space.free() > 0
             || space.has_sessions_of(key.src)

@@ -4,11 +4,10 @@ use crate::bitmap::{Bitmap, Parity};
 use crate::port_block::Block;
 use crate::random::Random;
 
-/// Bit sets of the granted port blocks, and of those with free ports.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     granted: u128,
-    /// The granted blocks that have a free even port. `open_odd` is the same for odd ports.
+    /// A bit for each granted block that has a free even port. `open_odd` is the same for odd ports.
     open_even: u128,
     open_odd: u128,
 }

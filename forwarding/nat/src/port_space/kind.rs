@@ -2,7 +2,6 @@
 
 use types::Protocol;
 
-/// A protocol that has its own port space.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SpaceKind {
     Tcp,
@@ -25,10 +24,6 @@ impl SpaceKind {
     }
 
     pub(crate) const fn index(self) -> usize {
-        match self {
-            Self::Tcp => 0,
-            Self::Udp => 1,
-            Self::Icmp => 2,
-        }
+        self as usize
     }
 }

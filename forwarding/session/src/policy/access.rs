@@ -28,27 +28,21 @@ impl Access {
         });
         Self {
             rules,
-            default_allows: match scope {
-                Scope::Public => true,
-                Scope::Private => false,
-            },
+            default_allows: scope == Scope::Public,
         }
     }
 
     /// The position in [`Access::named`] of the first rule that matches a sender.
     pub(super) fn position(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
-        self.rules
-            .iter()
-            .position(|rule| rule_matches(rule, tenant, source))
-            .unwrap_or(self.rules.len())
+        let found = self.rules.iter().position(|it| it.matches(tenant, source));
+        found.unwrap_or(self.rules.len())
     }
 
     /// The rules in order of precedence, with the default last.
     pub(super) fn named(&self, service: &Name) -> Vec<Rule> {
         let rules = self.rules.iter().map(|it| Rule::of_access(service, it));
-        rules
-            .chain([Rule::of_scope(service, self.default_allows)])
-            .collect()
+        let default = Rule::of_scope(service, self.default_allows);
+        rules.chain([default]).collect()
     }
 
     /// The rules in order of precedence, without the default.
@@ -98,8 +92,8 @@ impl AccessRule {
         let wanted = self.tenant.as_ref();
         wanted.is_none_or(|wanted| tenant.is_some_and(|it| covers(wanted, it)))
     }
-}
 
-fn rule_matches(rule: &AccessRule, tenant: Option<&Name>, source: IpAddr) -> bool {
-    rule.matches_tenant(tenant) && rule.prefix.is_none_or(|net| net.contains(&source))
+    fn matches(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
+        self.matches_tenant(tenant) && self.prefix.is_none_or(|net| net.contains(&source))
+    }
 }

@@ -96,9 +96,8 @@ impl Firewall {
     #[inline]
     pub fn first_match(&self, flow: &Flow<'_>) -> Option<&FirewallRule> {
         let check = |position: usize| {
-            self.rules
-                .get(position)
-                .filter(|it| it.conditions.matches(flow))
+            let rule = self.rules.get(position);
+            rule.filter(|it| it.conditions.matches(flow))
         };
         self.index.find(flow, check)
     }

@@ -67,10 +67,8 @@ pub struct NatRules {
 impl NatPool {
     /// The pool address for `source`. A host always gets the same one (RFC 4787 REQ-2).
     pub fn address_for(&self, tenant: Option<&Name>, source: IpAddr) -> Option<IpAddr> {
-        let of_family = self
-            .0
-            .iter()
-            .filter(|it| it.prefix.addr().is_ipv4() == source.is_ipv4());
+        let entries = self.0.iter();
+        let of_family = entries.filter(|it| it.prefix.addr().is_ipv4() == source.is_ipv4());
         let (_, prefix) = of_family
             .filter_map(|it| Some((specificity(&it.tenants, tenant)?, it.prefix)))
             .max()?;
@@ -85,18 +83,16 @@ impl NatRules {
         for (giid, interface) in &mut interfaces {
             interface.proxied = IpNet::aggregate(&interface.proxied);
             interface.proxied.sort_unstable();
-            rules
-                .pooled
-                .extend((!interface.pools.is_empty()).then_some(giid));
+            if !interface.pools.is_empty() {
+                rules.pooled.push(*giid);
+            }
         }
         for mapping in mappings {
             rules.by_local.insert(mapping.local, *mapping);
             rules.by_remote.insert(mapping.remote, *mapping);
         }
-        Self {
-            interfaces,
-            ..rules
-        }
+        rules.interfaces = interfaces;
+        rules
     }
 
     /// The rules of one interface.
@@ -111,21 +107,15 @@ impl NatRules {
 
     /// The entries of all pools that are used on `interface`.
     pub fn pool_entries(&self, interface: Giid) -> impl Iterator<Item = &PoolEntry> {
-        self.interface(interface)
-            .into_iter()
-            .flat_map(|it| &it.pools)
-            .flat_map(|pool| &pool.0)
+        let rules = self.interface(interface).into_iter();
+        rules.flat_map(|it| &it.pools).flat_map(|pool| &pool.0)
     }
 
     /// Whether `interface` answers ARP or neighbour solicitations for the NAT address `address`.
     pub fn is_proxied(&self, interface: Giid, address: IpAddr) -> bool {
         self.interface(interface).is_some_and(|it| {
-            let at = it
-                .proxied
-                .partition_point(|prefix| prefix.broadcast() < address);
-            it.proxied
-                .get(at)
-                .is_some_and(|prefix| prefix.contains(&address))
+            let at = it.proxied.partition_point(|net| net.broadcast() < address);
+            it.proxied.get(at).is_some_and(|net| net.contains(&address))
         })
     }
 
@@ -142,19 +132,15 @@ impl NatRules {
     /// The inner interface and the local address behind a 1:1 public address.
     pub fn to_local(&self, address: IpAddr) -> Option<(Giid, IpAddr)> {
         let mapping = self.mapping_of(address)?;
-        Some((
-            mapping.inner,
-            with_host_bits(mapping.local, to_bits(address)),
-        ))
+        let local = with_host_bits(mapping.local, to_bits(address));
+        Some((mapping.inner, local))
     }
 
     /// The 1:1 public address of `source`, for a session from `ingress` to `egress`.
     pub fn to_remote(&self, ingress: Giid, egress: Giid, source: IpAddr) -> Option<IpAddr> {
         let (_, mapping) = self.by_local.get_lpm(&source.into())?;
-        let applies = mapping.inner == ingress
-            && mapping
-                .outer
-                .map_or(egress != ingress, |outer| outer == egress);
+        let is_outer = mapping.outer.map_or(egress != ingress, |it| it == egress);
+        let applies = mapping.inner == ingress && is_outer;
         applies.then(|| with_host_bits(mapping.remote, to_bits(source)))
     }
 }

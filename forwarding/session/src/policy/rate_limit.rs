@@ -49,12 +49,9 @@ impl RateLimit {
             let is_taken = tokens.take(self.rate, now);
             is_taken.then_some(tokens.full_at.as_nanos())
         };
-        bucket
-            .and_then(|it| self.full_at_ns.get(it))
-            .is_some_and(|it| {
-                it.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
-                    .is_ok()
-            })
+        let bucket = bucket.and_then(|it| self.full_at_ns.get(it));
+        let order = Ordering::Relaxed;
+        bucket.is_some_and(|it| it.fetch_update(order, order, take).is_ok())
     }
 }
 

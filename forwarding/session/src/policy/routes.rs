@@ -104,12 +104,8 @@ impl ServiceRoute {
     /// change.
     pub fn path_id(&self, hop: Hop) -> PathId {
         let seed = mix(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
-        PathId(
-            self.name
-                .as_str()
-                .bytes()
-                .fold(seed, |hash, byte| mix(hash ^ u64::from(byte))),
-        )
+        let bytes = self.name.as_str().bytes();
+        PathId(bytes.fold(seed, |hash, byte| mix(hash ^ u64::from(byte))))
     }
 }
 

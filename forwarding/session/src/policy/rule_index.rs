@@ -138,9 +138,7 @@ impl Field {
 
     fn vector(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
         let end = self.starts.partition_point(|it| *it <= value) * words;
-        self.vectors
-            .get(end - words..end)
-            .unwrap_or_default()
-            .iter()
+        let vector = self.vectors.get(end - words..end).unwrap_or_default();
+        vector.iter()
     }
 }

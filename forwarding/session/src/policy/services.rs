@@ -132,7 +132,6 @@ impl Services {
         self.resolve(self.candidate(destination, protocol, port)?)
     }
 
-    /// Every prefix that a service has.
     pub(crate) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
         self.prefixes.iter().map(|(prefix, _)| prefix)
     }
@@ -162,10 +161,8 @@ impl Services {
             .has_forwards
             .then(|| self.candidate(to.ip, protocol, to.port))??;
         let width = found.transport.as_ref().map_or(u16::MAX, Transport::width);
-        self.entries
-            .get(found.service)?
-            .is_port_forward()
-            .then_some(width)
+        let service = self.entries.get(found.service)?;
+        service.is_port_forward().then_some(width)
     }
 
     fn candidate(&self, destination: IpAddr, protocol: Protocol, port: u16) -> Option<&Candidate> {
@@ -174,9 +171,8 @@ impl Services {
             let transport = candidate.transport.as_ref();
             transport.is_none_or(|transport| transport.covers(protocol, port))
         });
-        let both = other
-            .into_iter()
-            .chain(candidates.single_ports.get(&(protocol, port)));
+        let single = candidates.single_ports.get(&(protocol, port));
+        let both = other.into_iter().chain(single);
         both.min_by_key(|(position, _)| position).map(|(_, it)| it)
     }
 }
@@ -187,18 +183,13 @@ fn own_candidates(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Candidat
     for (service, input) in inputs.iter().enumerate() {
         for prefix in &input.prefixes {
             let list = own.entry(prefix.trunc()).or_default();
-            if input.transports.is_empty() {
-                list.push(Candidate {
-                    transport: None,
-                    service,
-                    prefix_len: prefix.prefix_len(),
-                });
-            }
-            list.extend(input.transports.iter().map(|transport| Candidate {
-                transport: Some(transport.clone()),
+            let candidate = |transport| Candidate {
+                transport,
                 service,
                 prefix_len: prefix.prefix_len(),
-            }));
+            };
+            list.extend(input.transports.is_empty().then(|| candidate(None)));
+            list.extend(input.transports.iter().cloned().map(Some).map(candidate));
         }
     }
     for list in own.iter_mut().map(|(_, list)| list) {

@@ -25,13 +25,11 @@ impl Tenants {
         let mut members: JointPrefixMap<IpNet, Vec<Member>> = JointPrefixMap::new();
         for tenant in tenants {
             for member in &tenant.members {
-                members
-                    .entry(member.prefix.trunc())
-                    .or_default()
-                    .push(Member {
-                        interface: member.interface,
-                        tenant: tenant.name.clone(),
-                    });
+                let list = members.entry(member.prefix.trunc()).or_default();
+                list.push(Member {
+                    interface: member.interface,
+                    tenant: tenant.name.clone(),
+                });
             }
         }
         Self { members }
@@ -58,12 +56,8 @@ impl Tenants {
 /// Whether `ancestor` is `tenant` itself or one of its ancestors. `corp` covers `staff.corp` and `lab.staff.corp`, but
 /// not `xcorp`.
 pub(crate) fn covers(ancestor: &Name, tenant: &Name) -> bool {
-    let (ancestor, tenant) = (ancestor.as_str(), tenant.as_str());
-    match tenant.strip_suffix(ancestor) {
-        Some("") => true,
-        Some(rest) => rest.ends_with('.'),
-        None => false,
-    }
+    let rest = tenant.as_str().strip_suffix(ancestor.as_str());
+    rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 /// The number of levels in a tenant's name. Deeper is more specific.
@@ -78,9 +72,6 @@ pub(crate) fn specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize
         return Some(0);
     }
     let tenant = tenant?;
-    named
-        .iter()
-        .filter(|it| covers(it, tenant))
-        .map(depth)
-        .max()
+    let covering = named.iter().filter(|it| covers(it, tenant));
+    covering.map(depth).max()
 }

@@ -29,7 +29,7 @@ pub struct SessionBreakdown {
     pub opened: u64,
     /// Sessions ended by this node since the counts were last taken.
     pub ended: u64,
-    /// The traffic measured by the last complete round of [`SessionTable::scan_traffic`], and the duration that it covers.
+    /// The traffic measured by the last complete round of [`SessionTable::scan_traffic`], and its duration.
     pub traffic: (Traffic, Duration),
 }
 
@@ -63,10 +63,8 @@ impl Accounting {
         let protocol = session.context().protocol;
         let [ingress, egress] =
             [Direction::Forward, Direction::Reverse].map(|it| session.ingress_interface(it));
-        let hash = self
-            .accounts
-            .hasher()
-            .hash_one((service, tenant, protocol, ingress, egress));
+        let key = (service, tenant, protocol, ingress, egress);
+        let hash = self.accounts.hasher().hash_one(key);
         self.accounts.entry(hash).or_insert_with(|| Account {
             breakdown: SessionBreakdown {
                 service: service.clone(),
@@ -91,14 +89,13 @@ impl Accounting {
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
-        let share = &mut self.account_for(session).breakdown;
-        share.sessions = share.sessions.saturating_sub(1);
+        let breakdown = &mut self.account_for(session).breakdown;
+        breakdown.sessions = breakdown.sessions.saturating_sub(1);
         if let Some(count) = initiated_on(session).and_then(|it| self.initiated.get_mut(&it)) {
             *count = count.saturating_sub(1);
         }
     }
 
-    /// Adds `traffic` to the entry of `session`.
     pub(super) fn count(&mut self, session: &Session, traffic: Traffic) {
         if traffic != Traffic::default() {
             self.account_for(session).round_traffic.add(traffic);
@@ -125,9 +122,8 @@ impl Accounting {
 }
 
 fn initiated_on(session: &Session) -> Option<(IpAddr, IpAddr)> {
-    session
-        .peered()
-        .filter(|it| it.peering.end == SvrRole::Initiator)?;
+    let peered = session.peered();
+    peered.filter(|it| it.peering.end == SvrRole::Initiator)?;
     let view = session.view(SvrRole::Initiator);
     Some((view.own.ip, view.peer.ip))
 }
@@ -135,33 +131,21 @@ fn initiated_on(session: &Session) -> Option<(IpAddr, IpAddr)> {
 impl SessionTable {
     /// The number of SVR sessions that this router has initiated from the waypoint address `own` to `peer`.
     pub fn initiated_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
-        self.accounting
-            .initiated
-            .get(&(own, peer))
-            .map_or(0, |it| *it)
+        let count = self.accounting.initiated.get(&(own, peer));
+        count.copied().unwrap_or(0)
     }
 
     /// Returns every entry that has sessions or recent activity, in arbitrary order, and resets the opened and ended
     /// counts.
     pub fn take_breakdown(&mut self) -> Vec<SessionBreakdown> {
-        let shares = self
-            .accounting
-            .accounts
-            .values()
-            .map(|it| it.breakdown.clone())
-            .collect();
-        self.accounting.accounts.retain(
-            |_,
-             Account {
-                 breakdown,
-                 round_traffic,
-             }| {
-                (breakdown.opened, breakdown.ended) = (0, 0);
-                breakdown.sessions > 0
-                    || [*round_traffic, breakdown.traffic.0] != [Traffic::default(); 2]
-            },
-        );
+        let accounts = &mut self.accounting.accounts;
+        let all = accounts.values().map(|it| it.breakdown.clone()).collect();
+        accounts.retain(|_, it| {
+            (it.breakdown.opened, it.breakdown.ended) = (0, 0);
+            let traffic = [it.round_traffic, it.breakdown.traffic.0];
+            it.breakdown.sessions > 0 || traffic != [Traffic::default(); 2]
+        });
         self.accounting.initiated.retain(|_, count| *count > 0);
-        shares
+        all
     }
 }

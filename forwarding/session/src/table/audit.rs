@@ -137,9 +137,7 @@ impl SessionTable {
         match (index, committed) {
             (None, None) => RepairOutcome::Outdated,
             (Some(slot), Some(record))
-                if self
-                    .get(slot)
-                    .is_some_and(|session| session.rank() < record.rank()) =>
+                if self.get(slot).is_some_and(|it| it.rank() < record.rank()) =>
             {
                 repair_outcome(self.install_known(slot, record, now, gone))
             }

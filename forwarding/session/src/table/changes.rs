@@ -57,7 +57,6 @@ impl ChangeQueue {
         self.limit = self.limit.max(limit);
     }
 
-    /// Marks the session in the slot as changed.
     #[inline]
     pub(super) fn mark(&mut self, index: u32) {
         while self.marks.len() <= index {
@@ -117,7 +116,6 @@ impl ChangeQueue {
         self.marks.get(index).is_some_and(|mark| mark.changed)
     }
 
-    /// Dequeues the next changed slot.
     fn next(&mut self) -> Option<u32> {
         while let Some(index) = self.queue.pop_front() {
             let Some(mark) = self.marks.get_mut(index) else {
@@ -149,20 +147,18 @@ impl SessionTable {
             let ownership = &mut self.ownerships[group];
             ownership.epoch = ownership.is_active.then_some(stamps[group].epoch);
         }
-        while out.len() - before < max {
-            let Some(removal) = self.changes.removals.pop_front() else {
-                break;
-            };
+        while out.len() - before < max
+            && let Some(removal) = self.changes.removals.pop_front()
+        {
             // Skip the removal if the session exists again: the other node was active in between and kept it alive.
             if self.find(removal.id).is_none() {
                 let stamp = stamps[removal.id.group()];
                 out.extend(removal.change(stamp));
             }
         }
-        while out.len() - before < max {
-            let Some(index) = self.changes.next() else {
-                break;
-            };
+        while out.len() - before < max
+            && let Some(index) = self.changes.next()
+        {
             if let Some(session) = self.sessions.get_mut(index) {
                 let old = session.fingerprint();
                 if session.stamp(stamps[session.id().group()]) {
@@ -172,10 +168,9 @@ impl SessionTable {
                 }
             }
         }
-        while out.len() - before < max {
-            let Some(offer) = self.changes.offers.pop() else {
-                break;
-            };
+        while out.len() - before < max
+            && let Some(offer) = self.changes.offers.pop()
+        {
             out.push(SessionChange::Put(offer));
         }
         out.len() - before

@@ -70,11 +70,8 @@ impl SessionTable {
     /// The limit that a new session of `host` would exceed.
     #[must_use]
     pub fn shortage(&self, host: IpAddr) -> Option<Shortage> {
-        if self
-            .limits
-            .max_per_host
-            .is_some_and(|limit| self.hosts.get(host) >= limit)
-        {
+        let max_per_host = self.limits.max_per_host;
+        if max_per_host.is_some_and(|limit| self.hosts.get(host) >= limit) {
             return Some(Shortage::Host);
         }
         (self.len() >= self.limit()).then_some(Shortage::Table)
@@ -101,7 +98,7 @@ impl SessionTable {
             .find_map(|search| self.search(*search, key, shortage, now))
     }
 
-    /// Whether [`Table::victim`] would find a session. The next search starts where this one did.
+    /// Whether [`SessionTable::victim`] would find a session. The next search starts where this one did.
     pub fn has_victim(
         &mut self,
         key: &FlowKey,
@@ -163,12 +160,7 @@ impl SessionTable {
         }
         .to_be_bytes();
         let index = usize::from(hash) % self.scans.0.len();
-        let [closed, unanswered, heavy] = self.scans.0.get_mut(index)?;
-        Some(match search {
-            Search::Closed => closed,
-            Search::Unanswered => unanswered,
-            Search::Heavy => heavy,
-        })
+        self.scans.0.get_mut(index)?.get_mut(search as usize)
     }
 }
 

@@ -69,10 +69,8 @@ pub(super) fn close_state_offer(
     let is_missed = closes
         && successor.tcp == Some(TcpState::Established)
         && former.id.is_same_flow(successor.id);
-    let id = successor
-        .id
-        .moved_to(successor.id.group())
-        .filter(|_| is_missed)?;
+    let id = successor.id.moved_to(successor.id.group());
+    let id = id.filter(|_| is_missed)?;
     Some(offer(id, former.clone()))
 }
 
@@ -86,8 +84,6 @@ fn offer(id: SessionId, record: SessionRecord) -> SessionRecord {
 }
 
 const fn cost(volume: Volume) -> u64 {
-    volume
-        .packets
-        .saturating_mul(PACKET_COST_BYTES)
-        .saturating_add(volume.bytes)
+    let fixed = volume.packets.saturating_mul(PACKET_COST_BYTES);
+    fixed.saturating_add(volume.bytes)
 }

@@ -26,10 +26,8 @@ impl HostCounts {
 
     /// Never too low; too high only if both counters of `host` are shared with other hosts.
     pub(super) fn get(&self, host: IpAddr) -> usize {
-        let counts = self
-            .indexes(host)
-            .into_iter()
-            .filter_map(|it| self.counters.get(it));
+        let indexes = self.indexes(host).into_iter();
+        let counts = indexes.filter_map(|it| self.counters.get(it));
         counts.min().map_or(0, |count| *count as usize)
     }
 

@@ -2,7 +2,7 @@
 
 use core::cmp::Ordering;
 
-use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionId, SessionRecord};
+use types::{Direction, Epoch, Instant, SessionChange, SessionId, SessionRecord};
 
 use super::session::{Hops, Session};
 use super::{SessionTable, Slot, group_transfer, offload};
@@ -69,21 +69,14 @@ impl SessionTable {
         gone: &mut Vec<SessionRecord>,
     ) -> InstallOutcome {
         let holders = [self.lookup(&record.forward), self.lookup(&record.reverse)];
+        let held = || holders.iter().flatten().filter_map(|it| self.get(it.slot));
         // Two sessions claim the same keys: both nodes were active, or this node opened one before the older one was
         // replicated. The higher epoch wins, and within an epoch the later change.
-        let outranked = holders
-            .iter()
-            .flatten()
-            .filter_map(|hit| self.get(hit.slot))
-            .any(|holder| self.outranks(holder, record));
+        let outranked = held().any(|holder| self.outranks(holder, record));
         let owns = self.owns(record.id);
         // An offer applies only to the owner of its group, and only while the session exists.
-        let mut held = holders
-            .iter()
-            .flatten()
-            .filter_map(|hit| self.get(hit.slot));
         let is_void =
-            record.is_offer() && !(owns && held.any(|it| it.id().is_same_flow(record.id)));
+            record.is_offer() && !(owns && held().any(|it| it.id().is_same_flow(record.id)));
         if outranked || is_void || owns && self.tombstones.is_obsolete(record) {
             if owns {
                 // No other node would publish the removal of this session.
@@ -170,7 +163,8 @@ impl SessionTable {
         let Some(session) = self.sessions.get_mut(slot.0) else {
             return InstallOutcome::Stale;
         };
-        if keys(session) != (record.forward, record.reverse) {
+        let keys = [Direction::Forward, Direction::Reverse].map(|it| session.key(it));
+        if keys != [record.forward, record.reverse] {
             gone.extend(self.remove_unpublished(slot.0));
             return self.install_new(record, now, gone);
         }
@@ -200,11 +194,4 @@ impl SessionTable {
         }
         InstallOutcome::Updated(slot)
     }
-}
-
-fn keys(session: &Session) -> (FlowKey, FlowKey) {
-    (
-        session.key(Direction::Forward),
-        session.key(Direction::Reverse),
-    )
 }

@@ -144,9 +144,7 @@ impl SessionTable {
 
     /// Adds an evicted flow's fast path traffic to its session.
     pub fn credit(&mut self, hit: SessionMatch, usage: OffloadUsage) {
-        if let (Some(session), Some(last)) =
-            (self.sessions.get_mut(hit.slot.0), usage.last_packet_at)
-        {
+        if let Some((session, last)) = self.sessions.get_mut(hit.slot.0).zip(usage.last_packet_at) {
             session.count(hit.direction, usage.volume, last);
         }
     }

@@ -90,11 +90,8 @@ impl SessionTable {
     pub fn step_handshake(&mut self, slot: Slot, event: Event, now: Instant) -> HandshakeOutput {
         let handshake = self.dialogue(slot);
         let step = handshake.map(|handshake| handshake.handle(event, now));
-        if let Some(session) = self
-            .sessions
-            .get_mut(slot.0)
-            .filter(|it| !it.needs_only_rewrite())
-        {
+        let session = self.sessions.get_mut(slot.0);
+        if let Some(session) = session.filter(|it| !it.needs_only_rewrite()) {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         step.unwrap_or_default()
@@ -105,11 +102,8 @@ impl SessionTable {
     pub fn presume_established(&mut self, slot: Slot, now: Instant) {
         if let Some(session) = self.sessions.get_mut(slot.0) {
             session.established = true;
-            self.wheel.arm(
-                slot.0,
-                now + session.effective_idle_timeout(&self.limits),
-                now,
-            );
+            let deadline = now + session.effective_idle_timeout(&self.limits);
+            self.wheel.arm(slot.0, deadline, now);
         }
     }
 
@@ -127,18 +121,11 @@ impl SessionTable {
 
     /// A session's encryption state, created on first use; `None` if it is not encrypted.
     pub fn cipher(&mut self, slot: Slot) -> Option<&mut Cipher> {
-        let peered = self
-            .sessions
-            .get_mut(slot.0)?
-            .peered
-            .as_mut()
-            .filter(|it| it.peering.encrypted)?;
+        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut();
+        let peered = peered.filter(|it| it.peering.encrypted)?;
         let (uuid, end) = (peered.peering.uuid, peered.peering.end);
-        Some(
-            peered
-                .cipher
-                .get_or_insert_with(|| Box::new(Cipher::new(uuid, end))),
-        )
+        let new = || Box::new(Cipher::new(uuid, end));
+        Some(peered.cipher.get_or_insert_with(new))
     }
 
     /// Applies `change` to a session's replicated SVR state, and publishes any difference.
@@ -179,10 +166,9 @@ impl SessionTable {
             Direction::Forward => (new, session.key(Direction::Reverse)),
             Direction::Reverse => (session.key(Direction::Forward), new),
         };
-        self.keys
-            .remove(self.hash_key(&old), pack(slot.0, direction));
-        self.keys
-            .insert(self.hash_key(&new), pack(slot.0, direction));
+        let entry = pack(slot.0, direction);
+        self.keys.remove(self.hash_key(&old), entry);
+        self.keys.insert(self.hash_key(&new), entry);
         if let Some(session) = self.sessions.get_mut(slot.0) {
             offload::evict_offloaded(session, &mut self.evicted_flows);
             self.accounting.update_session(session, |it| {

@@ -10,10 +10,8 @@ impl SessionTable {
     /// Ends a session at once, and publishes its removal. Returns its record, so that the caller can release its NAT
     /// mapping.
     pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
-        self.accounting
-            .account_for(self.sessions.get(slot.0)?)
-            .breakdown
-            .ended += 1;
+        let session = self.sessions.get(slot.0)?;
+        self.accounting.account_for(session).breakdown.ended += 1;
         let record = self.remove_unpublished(slot.0)?;
         self.changes.queue_removal(&record);
         self.tombstones.insert(&record);
@@ -81,13 +79,11 @@ impl SessionTable {
     /// When `session` expires unless a packet arrives; `None` on a standby. `offloaded` is its last fast path packet.
     pub fn expiry(&self, session: &Session, offloaded: Option<Instant>) -> Option<Instant> {
         let ownership = self.ownership(session.id());
-        let last = session
-            .last_seen()
-            .max(ownership.since)
-            .max(offloaded.unwrap_or_default());
+        let last = session.last_seen().max(offloaded.unwrap_or_default());
+        let timeout = session.effective_idle_timeout(&self.limits);
         ownership
             .is_active
-            .then(|| last + session.effective_idle_timeout(&self.limits))
+            .then(|| last.max(ownership.since) + timeout)
     }
 
     /// Removes a session and evicts its offloaded flows, without publishing the removal.

@@ -79,7 +79,6 @@ impl CounterSnapshot {
     }
 }
 
-/// The position of the traffic scan.
 #[derive(Debug)]
 pub(super) struct TrafficScan {
     snapshots: ChunkedVec<CounterSnapshot>,
@@ -102,21 +101,19 @@ impl TrafficScan {
         }
     }
 
-    /// Removes and returns the counter snapshot of the session in slot `next_slot`.
-    pub(super) fn take(&mut self, place: u32) -> CounterSnapshot {
-        self.snapshots
-            .get_mut(place)
-            .map(core::mem::take)
-            .unwrap_or_default()
+    /// Removes and returns the counter snapshot of the session in slot `index`.
+    pub(super) fn take(&mut self, index: u32) -> CounterSnapshot {
+        let snapshot = self.snapshots.get_mut(index);
+        snapshot.map(core::mem::take).unwrap_or_default()
     }
 
-    /// Stores `mark` for slot `next_slot`, which must not have a snapshot yet.
-    pub(super) fn put(&mut self, place: u32, mark: CounterSnapshot) {
-        while mark != CounterSnapshot::default() && self.snapshots.len() <= place {
+    /// Stores `snapshot` for slot `index`, which must not have a snapshot yet.
+    pub(super) fn put(&mut self, index: u32, snapshot: CounterSnapshot) {
+        while snapshot != CounterSnapshot::default() && self.snapshots.len() <= index {
             self.snapshots.push(CounterSnapshot::default());
         }
-        if let Some(known) = self.snapshots.get_mut(place) {
-            *known = mark;
+        if let Some(known) = self.snapshots.get_mut(index) {
+            *known = snapshot;
         }
     }
 
@@ -136,23 +133,20 @@ impl SessionTable {
         now: Instant,
         mut offload_volume: impl FnMut(&Session, Direction) -> Volume,
     ) -> Instant {
-        if self.traffic_scan.next_slot == 0 {
-            self.traffic_scan.round_interval = now
-                .saturating_since(self.traffic_scan.round_started)
-                .max(MIN_ROUND_INTERVAL);
-            self.traffic_scan.round_started = now;
+        let state = &mut self.traffic_scan;
+        let first = state.next_slot;
+        if first == 0 {
+            let elapsed = now.saturating_since(state.round_started);
+            state.round_interval = elapsed.max(MIN_ROUND_INTERVAL);
+            state.round_started = now;
         }
-        let places = if self.owns_any() {
+        let slots = if self.owns_any() {
             self.slot_count()
         } else {
             0
         };
         let (span, mut counter_reads) = (self.traffic_scan.time_since_last_scan(now), 0);
-        let until = self
-            .traffic_scan
-            .next_slot
-            .saturating_add(MAX_SLOTS_PER_BATCH)
-            .min(places);
+        let until = first.saturating_add(MAX_SLOTS_PER_BATCH).min(slots);
         while self.traffic_scan.next_slot < until && counter_reads < MAX_COUNTER_READS_PER_BATCH {
             self.scan_slot(self.traffic_scan.next_slot, span, |session, direction| {
                 counter_reads += 1;
@@ -160,29 +154,27 @@ impl SessionTable {
             });
             self.traffic_scan.next_slot += 1;
         }
-        if self.traffic_scan.next_slot < places {
+        if self.traffic_scan.next_slot < slots {
             return now + BATCH_INTERVAL;
         }
         self.accounting.end_round(span);
-        (
-            self.traffic_scan.next_slot,
-            self.traffic_scan.last_round_ended,
-        ) = (0, now);
+        self.traffic_scan.next_slot = 0;
+        self.traffic_scan.last_round_ended = now;
         (self.traffic_scan.round_started + MIN_ROUND_INTERVAL).max(now + BATCH_INTERVAL)
     }
 
-    /// Samples the counters of the session in slot `next_slot`, if this node owns it.
+    /// Samples the counters of the session in slot `index`, if this node owns it.
     fn scan_slot(
         &mut self,
-        place: u32,
+        index: u32,
         span: Duration,
         mut offload_volume: impl FnMut(&Session, Direction) -> Volume,
     ) {
-        let Some(session) = self.sessions.get(place).filter(|it| self.owns(it.id())) else {
+        let Some(session) = self.sessions.get(index).filter(|it| self.owns(it.id())) else {
             return;
         };
-        let mut mark = self.traffic_scan.take(place);
-        let traffic = mark.advance(BOTH_DIRECTIONS.map(|direction| {
+        let mut snapshot = self.traffic_scan.take(index);
+        let traffic = snapshot.advance(BOTH_DIRECTIONS.map(|direction| {
             let mut volume = session.volume(direction);
             if session.is_offloaded(direction) {
                 volume.add(offload_volume(session, direction));
@@ -190,15 +182,16 @@ impl SessionTable {
             volume
         }));
         let bytes = u128::from(traffic.forward_bytes + traffic.reverse_bytes);
-        mark.bytes_per_second = u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
-        self.traffic_scan.put(place, mark);
+        snapshot.bytes_per_second =
+            u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
+        self.traffic_scan.put(index, snapshot);
         self.accounting.count(session, traffic);
     }
 
     /// The session's rate between its last two scans, in bits per second; 0 if the peer node owns the session.
     pub fn bandwidth(&self, slot: Slot) -> u64 {
         let is_owned = self.get(slot).is_some_and(|it| self.owns(it.id()));
-        let mark = self.traffic_scan.snapshots.get(slot.0).filter(|_| is_owned);
-        mark.map_or(0, |it| u64::from(it.bytes_per_second) * 8)
+        let snapshot = self.traffic_scan.snapshots.get(slot.0).filter(|_| is_owned);
+        snapshot.map_or(0, |it| u64::from(it.bytes_per_second) * 8)
     }
 }

@@ -50,12 +50,8 @@ pub(super) fn private_flag(device: &str, name: &str) -> io::Result<bool> {
 pub(super) fn set_private_flag(device: &str, name: &str, on: bool) -> io::Result<()> {
     let mask = private_mask(device, name)?;
     let others = value(device, ETHTOOL_GPFLAGS, 0)? & !mask;
-    value(
-        device,
-        ETHTOOL_SPFLAGS,
-        if on { others | mask } else { others },
-    )
-    .map(drop)
+    let flags = if on { others | mask } else { others };
+    value(device, ETHTOOL_SPFLAGS, flags).map(drop)
 }
 
 fn private_mask(device: &str, name: &str) -> io::Result<u32> {

@@ -202,11 +202,8 @@ pub(crate) fn check_kernel_addresses(plan: &InterfacePlan) -> Result<(), DeviceE
         let Some(address) = entry.address.as_ref().and_then(ip_of) else {
             continue;
         };
-        let ours = plan
-            .addresses
-            .iter()
-            .any(|own| own.ip == address || own.utility == Some(address));
-        if ours {
+        let mut ours = plan.addresses.iter();
+        if ours.any(|own| own.ip == address || own.utility == Some(address)) {
             return Err(DeviceError::KernelHasAddress {
                 device: entry.interface_name,
                 address,

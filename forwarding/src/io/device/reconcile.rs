@@ -33,11 +33,8 @@ impl Upkeep {
         let is_new_plan = self.disabled != plan.disabled_devices;
         if is_new_plan {
             self.disabled.clone_from(&plan.disabled_devices);
-            for device in self
-                .disabled
-                .iter()
-                .filter(|it| closed::is_used_by_host(it))
-            {
+            let disabled = self.disabled.iter();
+            for device in disabled.filter(|it| closed::is_used_by_host(it)) {
                 tracing::warn!(
                     device,
                     "a disabled device has a kernel address, so it stays open to the host"
@@ -63,11 +60,8 @@ impl Upkeep {
         // GRO would merge consecutive packets that each start with signed metadata.
         let known = std::mem::take(&mut self.peering);
         for interface in &plan.interfaces {
-            if plan
-                .peers
-                .paths
-                .iter()
-                .any(|path| path.interface == interface.giid)
+            let mut paths = plan.peers.paths.iter();
+            if paths.any(|path| path.interface == interface.giid)
                 && let Ok(device) = lookup::device(&interface.device)
                 && self.peering.insert(device.ifindex)
                 && !known.contains(&device.ifindex)

@@ -60,22 +60,17 @@ pub(super) fn apply(device: &str, settings: &[Setting]) -> Vec<(Setting, io::Err
         let mut is_new = false;
         for (setting, value) in &changes {
             let entry = (found.ifindex, value.clone());
-            is_new |= saved
-                .values
-                .insert((device.to_owned(), *setting), entry.clone())
-                != Some(entry);
+            let key = (device.to_owned(), *setting);
+            is_new |= saved.values.insert(key, entry.clone()) != Some(entry);
         }
         if is_new {
             saved.store();
         }
     }
     for (setting, _) in changes {
-        failures.extend(
-            setting
-                .write(device, setting.wanted())
-                .err()
-                .map(|error| (setting, error)),
-        );
+        if let Err(error) = setting.write(device, setting.wanted()) {
+            failures.push((setting, error));
+        }
     }
     failures
 }
@@ -101,12 +96,8 @@ pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>)
 
 /// The devices that have a changed setting.
 pub(super) fn devices() -> BTreeSet<String> {
-    SAVED
-        .lock()
-        .values
-        .keys()
-        .map(|(device, _)| device.clone())
-        .collect()
+    let saved = SAVED.lock();
+    saved.values.keys().map(|(it, _)| it.clone()).collect()
 }
 
 impl Saved {

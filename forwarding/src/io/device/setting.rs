@@ -55,11 +55,8 @@ pub(crate) fn strips_tags(device: &str) -> bool {
 impl Setting {
     /// All settings, in the order of restoration: IPv6 comes back after `accept_ra`.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        ALWAYS
-            .into_iter()
-            .chain(NO_GRO)
-            .chain(FOR_XDP)
-            .chain(INHERITED)
+        let optional = NO_GRO.into_iter().chain(FOR_XDP);
+        ALWAYS.into_iter().chain(optional).chain(INHERITED)
     }
 
     pub(super) fn name(self) -> String {

@@ -73,14 +73,9 @@ impl RxBatch {
 
     /// The frame of slot `index`, to be changed in place.
     pub fn frame(&mut self, index: usize) -> Option<(&mut [u8], Offload)> {
-        let Slot {
-            start,
-            len,
-            offload,
-            ..
-        } = *self.frames.get(index)?;
-        let frame = self.storage.get_mut(start..start + len)?;
-        Some((frame, offload))
+        let slot = self.frames.get(index)?;
+        let frame = self.storage.get_mut(slot.start..slot.start + slot.len)?;
+        Some((frame, slot.offload))
     }
 
     /// The VLAN in which the frame of slot `index` arrived.
@@ -182,7 +177,6 @@ impl TxQueue {
         self.ends.push(self.arena.len());
     }
 
-    /// The number of queued frames.
     pub(super) const fn len(&self) -> usize {
         self.ends.len()
     }
@@ -198,11 +192,8 @@ impl TxQueue {
 
     /// Counts `count` frames, starting at index `from`, as sent.
     pub(super) fn record_sent(&mut self, from: usize, count: usize) {
-        let bytes: usize = self
-            .frames(from)
-            .take(count)
-            .map(|frame| frame.len() - VnetHeader::LEN)
-            .sum();
+        let sent = self.frames(from).take(count);
+        let bytes: usize = sent.map(|frame| frame.len() - VnetHeader::LEN).sum();
         self.report.packets += count as u64;
         self.report.bytes += bytes as u64;
     }
@@ -213,7 +204,6 @@ impl TxQueue {
         self.ends.clear();
     }
 
-    /// Returns and resets the transmit results.
     pub(super) fn take_report(&mut self) -> FlushReport {
         std::mem::take(&mut self.report)
     }

@@ -56,11 +56,8 @@ impl PacketSocket {
         socket.set(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
         socket.set(libc::SOL_PACKET, libc::PACKET_AUXDATA, &1_i32)?;
         socket.filter(&UNTAGGED_ONLY)?;
-        socket.set(
-            libc::SOL_PACKET,
-            libc::PACKET_QDISC_BYPASS,
-            &i32::from(socket.bypasses_qdisc),
-        )?;
+        let bypass = i32::from(socket.bypasses_qdisc);
+        socket.set(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &bypass)?;
         socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER)?;
         socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER)?;
         Ok(socket)
@@ -202,7 +199,6 @@ impl PacketSocket {
         }
     }
 
-    /// Duplicates the socket's descriptor.
     pub(super) fn try_clone(&self) -> io::Result<Self> {
         Ok(Self {
             fd: self.fd.try_clone()?,

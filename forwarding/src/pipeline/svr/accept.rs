@@ -40,18 +40,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let described = self.parse_peer_session(metadata)?;
-        let is_same = |slot: &Slot| {
-            let known = self
-                .peer_session(*slot)
-                .map(|(_, it)| (it.uuid, it.end, it.context, it.encrypted));
-            known
-                == Some((
-                    described.peering.uuid,
-                    described.peering.end,
-                    described.peering.context,
-                    described.peering.encrypted,
-                ))
-        };
+        let identity = |it: &Peering| (it.uuid, it.end, it.context, it.encrypted);
+        let wanted = identity(&described.peering);
+        let is_same = |slot: &Slot| self.peering(*slot).map(identity) == Some(wanted);
         if let Some(slot) = on
             .filter(is_same)
             .or_else(|| self.find_by_context(metadata).filter(is_same))
@@ -79,11 +70,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if let Some(slot) = slot.filter(|_| metadata.claims_established()) {
             metadata.path.counters.count(PathCounter::SessionRebuilt);
-            let idle = self
-                .state
-                .table
-                .get(slot)
-                .map(|it| it.idle_timeout().as_secs());
+            let session = self.state.table.get(slot);
+            let idle = session.map(|it| it.idle_timeout().as_secs());
             if metadata.attributes.remaining_s.map(u64::from) > idle {
                 self.state.table.presume_established(slot, self.env.now);
             }
@@ -167,11 +155,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         });
         if let Some(numbers) =
             tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
-            && self.state.svr.may_request(
-                &described.peering.peer,
-                &described.peering.context,
-                self.env.now,
-            )
+            && self.may_request(&described.peering.peer, &described.peering.context)
             && let Some((path, by)) = self
                 .path_of(slot)
                 .zip(self.in_band_route(slot, numbers.reversed()))
@@ -210,16 +194,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MetadataStale);
         }
         self.free_waypoints(described, metadata, Some(slot))?;
-        if !self
-            .state
-            .table
-            .set_waypoints(slot, described.view, hops, self.env.now)
-        {
+        let table = &mut self.state.table;
+        if !table.set_waypoints(slot, described.view, hops, self.env.now) {
             return Err(DropReason::WaypointConflict);
         }
-        self.state
-            .table
-            .update_peering(slot, |it| it.moves = described.peering.moves);
+        table.update_peering(slot, |it| it.moves = described.peering.moves);
         metadata.path.counters.count(PathCounter::SessionMoved);
         Ok(slot)
     }
@@ -231,10 +210,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         described: PeerSession,
     ) -> Result<Option<Slot>, DropReason> {
         let (env, context) = (self.env, described.peering.context);
-        let tenant = metadata
-            .attributes
-            .tenant
-            .ok_or(DropReason::MetadataMalformed)?;
+        let tenant = metadata.attributes.tenant;
+        let tenant = tenant.ok_or(DropReason::MetadataMalformed)?;
         let tenant = (tenant != GLOBAL_TENANT).then(|| Name::from(tenant));
         let from = Ingress {
             interface: interface.plan.giid,
@@ -246,9 +223,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::NoRoute);
         }
         if self.state.is_overloaded && !metadata.is_out_of_band() {
-            return self
-                .queue_first_packet(packet, &metadata.key, verdict.tenant)
-                .map(|()| None);
+            self.queue_first_packet(packet, &metadata.key, verdict.tenant)?;
+            return Ok(None);
         }
         if !metadata.claims_established() {
             env.check_rate(from.interface, &context, &verdict)?;
@@ -257,10 +233,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let source = self.responder_source(metadata, &context, external)?;
         let reverse = reply_key(&context, source);
         let first = first_segment(metadata, packet, &context)?;
-        let has_same_context = self.state.table.lookup(&reverse).is_some_and(|hit| {
-            self.peer_session(hit.slot)
-                .is_some_and(|(_, it)| it.context == context)
-        });
+        let holder = self.state.table.lookup(&reverse);
+        let holder = holder.and_then(|hit| self.peering(hit.slot));
+        let has_same_context = holder.is_some_and(|it| it.context == context);
         let permitted = if has_same_context || metadata.claims_established() {
             Ok(())
         } else {
@@ -272,7 +247,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.unmap_source(&context, source);
             return Err(reason);
         }
-        let wiring = SessionSetup {
+        let setup = SessionSetup {
             ingress: described.hop.interface,
             forward: described.view.arriving(described.peering.transport()),
             reverse,
@@ -282,7 +257,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             },
             peering: Some(Box::new(described.peering)),
         };
-        self.establish(wiring, &verdict, first).map(Some)
+        self.establish(setup, &verdict, first).map(Some)
     }
 
     /// Applies `transport-state-enforcement` to a session that is new to both routers.
@@ -321,7 +296,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::AccessDenied);
         }
         self.replace_conflicting_sessions(&context, metadata, &described)?;
-        let wiring = SessionSetup {
+        let setup = SessionSetup {
             ingress: reverse.interface,
             forward: context,
             reverse: described.view.arriving(described.peering.transport()),
@@ -332,7 +307,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             peering: Some(Box::new(described.peering)),
         };
         let is_tcp = context.protocol == Protocol::TCP;
-        self.establish(wiring, &verdict, is_tcp.then_some(session::Segment::Ack))
+        self.establish(setup, &verdict, is_tcp.then_some(session::Segment::Ack))
     }
 
     fn authorize_peer_session<'v>(
@@ -346,7 +321,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     {
         let topology = &self.env.topology;
         check_addresses(context.src.ip, context.dst.ip)?;
-        if topology.own_address(context.src.ip).is_some() {
+        if topology.is_own(context.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let env = self.env;
@@ -367,7 +342,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if is_same_service && self.encrypts(verdict.service) != metadata.attributes.encrypted {
             return Err(DropReason::EncryptionMismatch);
         }
-        let is_transit = topology.own_address(context.dst.ip).is_none();
+        let is_transit = !topology.is_own(context.dst.ip);
         (is_same_service && is_transit)
             .then_some((verdict, delivery))
             .ok_or(DropReason::NoService)
@@ -384,15 +359,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(external) = external else {
             return Ok(context.src);
         };
-        if let Some(former) = metadata
-            .attributes
-            .translated
-            .filter(|it| it.ip == external)
+        let (nat, now) = (&self.env.shared.nat, self.env.now);
+        if let Some(former) = metadata.attributes.translated
+            && former.ip == external
+            && nat.lock().map_flow_to(context, former, now)
         {
-            let mut nat = self.env.shared.nat.lock();
-            if nat.map_flow_to(context, former, self.env.now) {
-                return Ok(former);
-            }
+            return Ok(former);
         }
         self.map_source(context, external)
     }
@@ -408,14 +380,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(hit) = self.state.table.lookup(key) {
             if !self.is_superseded_by(hit.slot, metadata, described) {
                 // The peer has opened the same flow from its end, or does not have this router's session.
-                let path = self
-                    .path_of(hit.slot)
-                    .filter(|it| it.plan.peer == described.peering.peer);
-                if let Some(path) = path
-                    && self
-                        .state
-                        .svr
-                        .may_request(&path.plan.peer, key, self.env.now)
+                if let Some(path) = self.path_of(hit.slot)
+                    && path.plan.peer == described.peering.peer
+                    && self.may_request(&path.plan.peer, key)
                     && let Some(by) = self.out_of_band_route(path)
                 {
                     self.send_metadata((hit.slot, path), MetadataMessage::Context, &by);
@@ -489,10 +456,8 @@ fn first_segment(
     context: &FlowKey,
 ) -> Result<Option<session::Segment>, DropReason> {
     if metadata.is_out_of_band() || metadata.attributes.encrypted {
-        let first = metadata
-            .attributes
-            .syn
-            .map_or(session::Segment::Ack, |()| session::Segment::Syn);
+        let syn = metadata.attributes.syn;
+        let first = syn.map_or(session::Segment::Ack, |()| session::Segment::Syn);
         return Ok((context.protocol == Protocol::TCP).then_some(first));
     }
     segment(&packet.ip)

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use session::table::SessionMatch;
 use svr::session_handshake::{Event, MessageStamp};
-use types::{Direction, DropReason, FlowKey, Hop};
+use types::{Direction, DropReason, FlowKey, Hop, Peering};
 use wire::icmp::Cause;
 use wire::packet::parse;
 use wire::svr::PORT;
@@ -42,23 +42,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let (hop, leaving) = (
-            session.hop(hit.direction),
-            session.outgoing_key(hit.direction),
-        );
+        let hop = session.hop(hit.direction);
+        let leaving = session.outgoing_key(hit.direction);
         let path = self.path_of(hit.slot).ok_or(DropReason::PeerDown)?;
         if hop.is_closed() {
             return Err(DropReason::NoRoute);
         }
-        let neighbor = NeighborKey {
-            interface: hop.interface,
-            ip: hop.neighbor,
-        };
+        let neighbor = NeighborKey::from(hop);
         // The source address of a service-ping need not exist.
         if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&leaving) {
-            return self
-                .queue_for_neighbor(neighbor, packet)
-                .map(|()| Outcome::Waiting);
+            return self.queue_for_neighbor(neighbor, packet);
         }
         let delivery = DecryptTarget {
             hit,
@@ -99,10 +92,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         frame.extend_from_slice(outer.frame.get(..ethernet::HEADER_LEN).unwrap_or_default());
         let cipher = self.state.table.cipher(slot).ok_or(DropReason::NoRoute)?;
         let opened = cipher.open(secrets, horizon, sealed, frame);
+        let is_duplicated = |it: &Peering| it.duplicate_path.is_some();
         if opened == Err(DropReason::PayloadReplayed)
-            && self
-                .peer_session(slot)
-                .is_some_and(|(_, it)| it.duplicate_path.is_some())
+            && self.peering(slot).is_some_and(is_duplicated)
         {
             to.path.counters.count(PathCounter::DuplicateEliminated);
             return Ok(Outcome::Consumed);
@@ -137,10 +129,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let by = self
             .resolve_route(to.hop, to.leaving)
             .ok_or(DropReason::NeighborPending)?;
-        let egress = env
-            .topology
-            .interface(by.egress)
-            .ok_or(DropReason::NoRoute)?;
+        let egress = env.topology.interface(by.egress);
+        let egress = egress.ok_or(DropReason::NoRoute)?;
         let (mtu, segment) = (egress.plan.mtu, segment(&packet.ip)?);
         let size = mtu_fit(packet, mtu);
         if packet.ip.ttl <= 1 {
@@ -155,20 +145,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         clamp_mss(packet, self.inner_mtu(to.path));
         rewrite_to_session(packet, &by.key, to.hit.direction, size)?;
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
-            let _progress = self
-                .state
-                .table
-                .touch(to.hit, segment, packet.ip.ip_len(), env.now);
+            let bytes = packet.ip.ip_len();
+            let _progress = self.state.table.touch(to.hit, segment, bytes, env.now);
         }
-        self.send(
-            packet,
-            EgressMode::Transmit {
-                egress: by.egress,
-                dst: by.dst_mac,
-                src: by.src_mac,
-                size,
-            },
-        )
+        let mode = EgressMode::Transmit {
+            egress: by.egress,
+            dst: by.dst_mac,
+            src: by.src_mac,
+            size,
+        };
+        self.send(packet, mode)
     }
 
     fn return_error(
@@ -178,12 +164,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         cause: Cause,
     ) -> Option<()> {
         build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
-        let source = self
-            .env
-            .topology
-            .by_giid(to.hop.interface)?
-            .source_for(to.leaving.dst.ip)?
-            .ip;
+        let egress = self.env.topology.by_giid(to.hop.interface)?;
+        let source = egress.source_for(to.leaving.dst.ip)?.ip;
         if !self.state.may_send_error(self.env.now) {
             self.env.counters.drops.count(DropReason::IcmpRateLimited);
             return None;
@@ -210,12 +192,8 @@ fn rewrite_to_session(
             } else {
                 src.ip
             };
-            return Ok(rewrite::translate_icmp_error(
-                packet.frame,
-                &ip,
-                (sender, dst.ip),
-                (dst, src),
-            )?);
+            rewrite::translate_icmp_error(packet.frame, &ip, (sender, dst.ip), (dst, src))?;
+            return Ok(());
         }
         Payload::Tcp { .. } | Payload::Udp { .. } => true,
         // A smaller offset could overwrite the flags of a TCP header (RFC 1858).

@@ -84,12 +84,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let may_go =
             session.goes_to_peer(hit.direction) && packet.ip.ttl > 1 && is_single_packet(packet);
-        if !may_go
-            || !hop.is_closed()
-                && self
-                    .in_band_route(hit.slot, TcpNumbers::default())
-                    .is_some()
-        {
+        let numbers = TcpNumbers::default();
+        if !may_go || !hop.is_closed() && self.in_band_route(hit.slot, numbers).is_some() {
             return Ok(false);
         }
         let signal = self.next_sequence_number(hit.slot)?;
@@ -98,9 +94,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     fn next_sequence_number(&mut self, slot: Slot) -> Result<MetadataMessage, DropReason> {
         let sequence = self.state.table.sequence(slot).ok_or(DropReason::NoRoute)?;
-        Ok(MetadataMessage::SequenceNumber(
-            sequence.next_number(self.env.unix_ms),
-        ))
+        let number = sequence.next_number(self.env.unix_ms);
+        Ok(MetadataMessage::SequenceNumber(number))
     }
 
     fn send_duplicate(
@@ -113,13 +108,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok(false);
         };
         let ((_, data), tos) = (packet.ip.split(packet.frame), packet.ip.tos);
-        let is_sent = self.send_with_metadata(
-            packet,
-            (slot, second),
-            signal,
-            &PacketRoute { tos, ..out_of_band },
-            data,
-        )?;
+        let route = PacketRoute { tos, ..out_of_band };
+        let is_sent = self.send_with_metadata(packet, (slot, second), signal, &route, data)?;
         if is_sent {
             second.counters.count(PathCounter::Duplicated);
         }

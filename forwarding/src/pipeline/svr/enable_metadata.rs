@@ -78,10 +78,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.peers().is_recovery_enabled()
             && self.peer_session(slot).is_some_and(may_match)
             && let Some(channel) = PacketRoute::reply_to(packet.ingress, &packet.ip)
-            && self
-                .state
-                .svr
-                .may_request(&metadata.path.plan.peer, &metadata.key, self.env.now)
+            && self.may_request(&metadata.path.plan.peer, &metadata.key)
         {
             self.send_metadata((slot, metadata.path), MetadataMessage::Context, &channel);
         }

@@ -249,18 +249,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                     &[]
                 };
                 let added = marker.len() + udp::HEADER_LEN - header.len();
-                self.check_added_length(
-                    packet,
-                    via,
-                    packet.ip.ip_len() - data.len() + piece.len(),
-                    added,
-                )?;
-                self.send_piece(
-                    via,
-                    ttl,
-                    as_single_segment(packet),
-                    &[marker, piece].concat(),
-                )?;
+                let length = packet.ip.ip_len() - data.len() + piece.len();
+                self.check_added_length(packet, via, length, added)?;
+                let escaped = [marker, piece].concat();
+                self.send_piece(via, ttl, as_single_segment(packet), &escaped)?;
             }
             return Ok(());
         }

@@ -58,16 +58,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         segment: Option<session::Segment>,
     ) -> Result<Outcome, DropReason> {
         let slot = hit.slot;
-        let session = self
-            .state
-            .table
-            .get(slot)
-            .filter(|it| it.goes_to_peer(hit.direction));
+        let session = self.state.table.get(slot);
+        let session = session.filter(|it| it.goes_to_peer(hit.direction));
         let session = session.ok_or(DropReason::PayloadForged)?;
-        let (hop, leaving) = (
-            session.hop(hit.direction),
-            session.outgoing_key(hit.direction),
-        );
+        let hop = session.hop(hit.direction);
+        let leaving = session.outgoing_key(hit.direction);
         let path = self.path_of(slot).ok_or(DropReason::PeerDown)?;
         let mtu = self.inner_mtu(path);
         if mtu_fit(packet, mtu) == MtuFit::TooBig {
@@ -84,13 +79,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             && packet.ip.ip_len() + OVERHEAD <= MAX_DUPLICATED
             && (hop.is_closed() || self.in_band_route(slot, TcpNumbers::default()).is_none());
         if !only_copy {
-            let way = self.resolve_egress(packet, hop, leaving.dst.ip)?;
-            if matches!(way, EgressMode::AwaitingNeighbor) {
+            let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
+            if matches!(mode, EgressMode::AwaitingNeighbor) {
                 return Ok(Outcome::Waiting);
             }
             let by = PacketRoute {
                 tos: route.tos,
-                ..egress_channel(packet, way, leaving)?
+                ..egress_channel(packet, mode, leaving)?
             };
             self.send_metadata_ahead(packet, hit, path, &by)?;
             route.by = Some(by);
@@ -129,7 +124,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 path.counters
                     .count_many(PathCounter::MetadataAdded, self.send_signed(by).into());
             }
-            Some(say) => self.send_metadata_separately(packet, hit.slot, say, by),
+            Some(message) => self.send_metadata_separately(packet, hit.slot, message, by),
             None => {}
         }
         Ok(())
@@ -187,21 +182,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     fn seal_frame(&mut self, route: &Route, frame: &[u8]) -> Result<(), DropReason> {
-        let secret = self
-            .secrets(route.slot)?
-            .first()
-            .ok_or(DropReason::EncryptionMismatch)?;
-        let inner = frame
-            .get(ethernet::HEADER_LEN..)
-            .ok_or(DropReason::Malformed)?;
+        let secrets = self.secrets(route.slot)?;
+        let secret = secrets.first().ok_or(DropReason::EncryptionMismatch)?;
+        let inner = frame.get(ethernet::HEADER_LEN..);
+        let inner = inner.ok_or(DropReason::Malformed)?;
         let sent_us = self.state.svr.next_timestamp(self.env);
         let mut sealed = std::mem::take(&mut self.state.svr.sealed);
-        let cipher = self
-            .state
-            .table
-            .cipher(route.slot)
-            .ok_or(DropReason::NoRoute)?;
+        let cipher = self.state.table.cipher(route.slot);
         cipher
+            .ok_or(DropReason::NoRoute)?
             .seal(secret, sent_us, rand::random, inner, &mut sealed)
             .ok_or(DropReason::Malformed)?;
         if let Some(by) = &route.by {
@@ -228,19 +217,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 ttl: Some(OUTER_TTL),
                 ..Header::default()
             };
-            self.build_payload(
-                (route.slot, second),
-                MetadataMessage::SequenceNumber(0),
-                header,
-                sealed,
-            )?;
-            let is_sent = self.send_signed(&PacketRoute {
-                tos: route.tos,
-                ..beside
-            });
-            second
-                .counters
-                .count_many(PathCounter::Duplicated, is_sent.into());
+            let (message, tos) = (MetadataMessage::SequenceNumber(0), route.tos);
+            self.build_payload((route.slot, second), message, header, sealed)?;
+            let sent = self.send_signed(&PacketRoute { tos, ..beside }).into();
+            second.counters.count_many(PathCounter::Duplicated, sent);
         }
         Ok(())
     }
@@ -249,58 +229,33 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     pub(super) fn reset_encrypted(
         &mut self,
         packet: &Packet<'_>,
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         service: &Name,
     ) -> Option<()> {
         const RST: u8 = 0x04;
+        /// The data offset of a header without options.
+        const LEN: u8 = 5 << 4;
         let env = self.env;
         let secret = env.topology.plan.peers.encrypted.get(service)?.first()?;
         let by = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
-        let [a, b, c, d] = word.header.numbers?.ack.to_be_bytes();
+        let [a, b, c, d] = metadata.header.numbers?.ack.to_be_bytes();
         let header = &[
-            0,
-            0,
-            0,
-            0,
-            a,
-            b,
-            c,
-            d,
-            0,
-            0,
-            0,
-            0,
-            5 << 4,
-            RST,
-            0,
-            0,
-            0,
-            0,
-            0,
-            0,
+            0, 0, 0, 0, a, b, c, d, 0, 0, 0, 0, LEN, RST, 0, 0, 0, 0, 0, 0,
         ];
         let inside = PacketRoute {
-            key: word.attributes.forward?.reversed(),
+            key: metadata.attributes.forward?.reversed(),
             ..by
         };
         let (mut frame, mut sealed) = (Vec::new(), Vec::new());
-        remake(
-            &mut frame,
-            &inside.frame(
-                OUTER_TTL,
-                Segment::Piece {
-                    header,
-                    skipped: 0,
-                    is_last: true,
-                },
-                &[],
-            ),
-        )?;
-        let (inner, sent_us) = (
-            frame.get(ethernet::HEADER_LEN..)?,
-            self.state.svr.next_timestamp(env),
-        );
-        Cipher::new(word.attributes.uuid?, SvrRole::Responder).seal(
+        let segment = Segment::Piece {
+            header,
+            skipped: 0,
+            is_last: true,
+        };
+        remake(&mut frame, &inside.frame(OUTER_TTL, segment, &[]))?;
+        let inner = frame.get(ethernet::HEADER_LEN..)?;
+        let sent_us = self.state.svr.next_timestamp(env);
+        Cipher::new(metadata.attributes.uuid?, SvrRole::Responder).seal(
             secret,
             sent_us,
             rand::random,
@@ -318,12 +273,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         hit: SessionMatch,
         kind: ErrorKind,
     ) -> Result<Outcome, DropReason> {
-        if self
-            .state
-            .table
-            .get(hit.slot)
-            .is_some_and(|it| it.goes_to_peer(hit.direction))
-        {
+        let session = self.state.table.get(hit.slot);
+        if session.is_some_and(|it| it.goes_to_peer(hit.direction)) {
             return self.send_encrypted(packet, hit, None);
         }
         let (ErrorKind::TooBig { mtu }, Some(path)) = (kind, self.path_of(hit.slot)) else {
@@ -343,11 +294,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// The longest IP packet that `path` carries encrypted.
     pub(super) fn inner_mtu(&self, path: &PathSnapshot) -> u16 {
-        let link = self
-            .env
-            .topology
-            .by_giid(path.plan.interface)
-            .map_or(0, |it| it.plan.mtu);
+        let interface = self.env.topology.by_giid(path.plan.interface);
+        let link = interface.map_or(0, |it| it.plan.mtu);
         link.min(path.mtu.get(self.env.now))
             .saturating_sub(overhead(path))
     }

@@ -91,12 +91,10 @@ impl VerifiedMetadata<'_> {
 
     /// The sender's state of the session, as stored by this router at `end`.
     pub(super) fn remote_state(&self, end: SvrRole) -> Option<RemoteEnd> {
+        let translated = self.attributes.translated;
         Some(RemoteEnd {
             view: self.attributes.my_view?,
-            translated: self
-                .attributes
-                .translated
-                .filter(|_| end == SvrRole::Initiator),
+            translated: translated.filter(|_| end == SvrRole::Initiator),
         })
     }
 

@@ -31,7 +31,7 @@ use core::time::Duration;
 use session::table::{Session, Slot};
 use svr::session_handshake::{Event, MetadataMessage, State};
 use svr::waypoint::{HashBucket, WaypointPort};
-use types::{FlowKey, Hop, Peering};
+use types::{FlowKey, Hop, Name, Peering};
 use wire::svr::Header;
 
 use super::Pipeline;
@@ -52,16 +52,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         interface: &Interface,
         key: &FlowKey,
     ) -> Option<HashBucket> {
-        let mut paths = self
-            .env
-            .peers
-            .paths_at(interface.plan.giid, key.dst.ip)
-            .peekable();
+        let paths = self.env.peers.paths_at(interface.plan.giid, key.dst.ip);
+        let mut paths = paths.peekable();
         paths.peek()?;
-        let lane = WaypointPort::of_arriving(key)?.hash_bucket();
+        let bucket = WaypointPort::of_arriving(key)?.hash_bucket();
         // Source NAT uses the same address and port range as waypoints.
         let is_free = || self.env.shared.steering.inside_of(key).is_none();
-        (paths.any(|path| path.leads_to(key.src.ip)) || is_free()).then_some(lane)
+        (paths.any(|path| path.leads_to(key.src.ip)) || is_free()).then_some(bucket)
     }
 
     /// Whether a peer may still resend the session of a connection that has none here.
@@ -95,6 +92,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn peer_session(&self, slot: Slot) -> Option<(&Session, &Peering)> {
         let session = self.state.table.get(slot)?;
         Some((session, &session.peered()?.peering))
+    }
+
+    fn peering(&self, slot: Slot) -> Option<&Peering> {
+        self.peer_session(slot).map(|(_, peering)| peering)
+    }
+
+    /// Whether the rate limits allow a request about `key` to `peer` now.
+    fn may_request(&mut self, peer: &Name, key: &FlowKey) -> bool {
+        self.state.svr.may_request(peer, key, self.env.now)
     }
 
     /// The path that a session is on, if the configuration still has it.

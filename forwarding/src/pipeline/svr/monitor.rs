@@ -7,6 +7,7 @@ use wire::svr::{HealthCheck, TcpNumbers};
 
 use crate::peers::PathSnapshot;
 use crate::pipeline::Pipeline;
+use crate::state::offload::usage_of;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -22,21 +23,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.is_silent(slot, path) {
             self.step_handshake(slot, Event::InactivityTimeout);
         }
-        if let Some(at) = path
-            .state
-            .remapped_at
-            .filter(|_| path.state.supports_health_checks() && peers.is_recovery_enabled())
+        if let Some(at) = path.state.remapped_at
+            && path.state.supports_health_checks()
+            && peers.is_recovery_enabled()
         {
             self.step_handshake(slot, Event::NatRemapped(at));
         }
         // A session that the peer has never acknowledged still sends its context with its packets.
-        let was_known = self
-            .peer_session(slot)
-            .is_some_and(|(_, it)| it.remote.is_some());
-        let lost = path
-            .state
-            .lost_at
-            .max(self.missed_takeover(slot, path))
+        let was_known = self.peering(slot).is_some_and(|it| it.remote.is_some());
+        let lost_at = path.state.lost_at.max(self.missed_takeover(slot, path));
+        let lost = lost_at
             .filter(|_| was_known && peers.is_recovery_enabled())
             .map(Event::PeerRestarted);
         let signal = lost.and_then(|lost| self.step_handshake(slot, lost));
@@ -70,49 +66,34 @@ impl<O: Outbox> Pipeline<'_, O> {
             && peering.remote.is_some()
             && !session.is_closed();
         let interval = path.keepalive(peering.encrypted).filter(|_| is_needed)?;
-        self.state
-            .table
-            .dialogue(slot)?
-            .take_keepalive(interval, self.env.now)
-            .then_some(())?;
+        let (handshake, now) = (self.state.table.dialogue(slot)?, self.env.now);
+        handshake.take_keepalive(interval, now).then_some(())?;
         let channel = self.in_band_route(slot, TcpNumbers::default())?;
-        self.send_metadata(
-            (slot, path),
-            MetadataMessage::Check(HealthCheck::Request),
-            &channel,
-        )
-        .then_some(())
+        let check = MetadataMessage::Check(HealthCheck::Request);
+        self.send_metadata((slot, path), check, &channel)
+            .then_some(())
     }
 
     /// Whether nothing has arrived from the peer for the inactivity timeout. The fast path is queried only if the
     /// session looks idle here, so at most once per timeout.
     fn is_silent(&mut self, slot: Slot, path: &PathSnapshot) -> bool {
         let (peers, now) = (self.peers(), self.env.now);
-        let timeout = peers
-            .plan
-            .recovery
-            .timeout()
-            .filter(|_| path.state.supports_health_checks());
+        let timeout = peers.plan.recovery.timeout();
+        let timeout = timeout.filter(|_| path.state.supports_health_checks());
         let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
             return false;
         };
         let Some(peered) = session.peered().filter(|it| it.dialogue.is_active()) else {
             return false;
         };
-        let last_received_at = peered
-            .dialogue
-            .last_received_at()
-            .max(peers.active_since.unwrap_or(now));
+        let active_since = peers.active_since.unwrap_or(now);
+        let last_received_at = peered.dialogue.last_received_at().max(active_since);
         if now < last_received_at + timeout {
             return false;
         }
         let direction = peered.peering.end.from_peer();
-        let offloaded = session.is_offloaded(direction).then(|| {
-            self.out.offload_usage(
-                session.ingress_interface(direction),
-                &session.key(direction),
-            )
-        });
+        let is_offloaded = session.is_offloaded(direction);
+        let offloaded = is_offloaded.then(|| usage_of(&*self.out, session, direction));
         let last_received_at = offloaded
             .and_then(|it| it.last_packet_at)
             .unwrap_or(last_received_at);

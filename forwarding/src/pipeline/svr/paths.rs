@@ -40,13 +40,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let kept = former
                     .iter_mut()
                     .position(|(it, _)| it.try_update_plan(path));
-                let fresh = || {
-                    (
-                        PeerPath::new(Arc::clone(path), rand::random(), env.now),
-                        None,
-                    )
-                };
-                let machine = kept.map_or_else(fresh, |index| former.swap_remove(index));
+                let fresh = || PeerPath::new(Arc::clone(path), rand::random(), env.now);
+                let machine =
+                    kept.map_or_else(|| (fresh(), None), |index| former.swap_remove(index));
                 self.state.svr.machines.push(machine);
             }
             self.publish_peers();
@@ -63,10 +59,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let now = self.env.now;
         for index in 0..self.state.svr.machines.len() {
             let machine = self.state.svr.machines.get(index);
-            if machine
-                .and_then(|(it, _)| it.next_deadline())
-                .is_some_and(|due| due <= now)
-            {
+            let deadline = machine.and_then(|(it, _)| it.next_deadline());
+            if deadline.is_some_and(|due| due <= now) {
                 self.step_path(index, Event::Tick);
             }
         }
@@ -129,10 +123,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let found = index.and_then(|index| Some((index, peers.paths.get(index)?)));
         let (index, path) = found.ok_or(DropReason::UnknownPeer)?;
         let clear = &mut self.state.svr.plaintext;
-        let opened = path
-            .plan
-            .security
-            .open(payload, &block, self.env.unix_ms, clear);
+        let security = &path.plan.security;
+        let opened = security.open(payload, &block, self.env.unix_ms, clear);
         opened.inspect_err(|_| path.counters.count(PathCounter::Forged))?;
         match (control, header.probe, header.probe_reply) {
             (Some(control), ..) => {
@@ -170,7 +162,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(())
     }
 
-    /// Whether `parse_hello` is new for the path at `index`. A hello already received on another path must not change
+    /// Whether `hello` is new for the path at `index`. A hello already received on another path must not change
     /// this path's remote address.
     fn is_fresh_hello(&self, index: usize, hello: &Hello) -> bool {
         let machines = &self.state.svr.machines;
@@ -304,19 +296,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mut met = BTreeMap::new();
         let machines = self.state.svr.machines.iter();
         let now = machines.map(|(it, _)| (&it.plan().peer, it.state().met_at));
-        let before = former
-            .paths
-            .iter()
-            .map(|it| (&it.plan.peer, it.state.met_at));
+        let paths = former.paths.iter();
+        let before = paths.map(|it| (&it.plan.peer, it.state.met_at));
         for (peer, at) in now.chain(before) {
             let latest = met.entry(peer).or_default();
             *latest = at.max(*latest);
         }
         let has_role = env.parts[GroupId::First].has_role();
-        let kept = former
-            .paths
-            .iter()
-            .filter(|_| !has_role || former.active_since.is_some());
+        let keeps_guards = !has_role || former.active_since.is_some();
+        let kept = former.paths.iter().filter(|_| keeps_guards);
         let mut guards: BTreeMap<_, _> = kept
             .map(|it| (it.plan.peer.clone(), Arc::clone(&it.replay)))
             .collect();

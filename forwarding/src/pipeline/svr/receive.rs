@@ -123,13 +123,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
         let (_, payload) = packet.ip.split(packet.frame);
-        let waypoint_port = Block::read(payload)
-            .ok()
-            .and_then(|it| it.header.responder_port);
-        let Some(lane) = waypoint_port
-            .and_then(WaypointPort::new)
-            .map(WaypointPort::hash_bucket)
-        else {
+        let block = Block::read(payload).ok();
+        let Some(port) = block.and_then(|it| WaypointPort::new(it.header.responder_port?)) else {
             return self.handle_path_packet(interface, packet, key);
         };
         let steering = &self.env.shared.steering;
@@ -137,14 +132,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if steering.is_migrating() {
             return Some(Err(DropReason::SessionAwaited));
         }
-        let owner = steering.shard(key, Arrival::Waypoint(lane));
-        let elsewhere = self
-            .hand_to_shard(owner, packet, Stage::AtOwner(*key))
-            .transpose();
-        Some(
-            elsewhere
-                .unwrap_or_else(|| self.receive_session_metadata(interface, packet, key, None)),
-        )
+        let owner = steering.shard(key, Arrival::Waypoint(port.hash_bucket()));
+        match self.hand_to_shard(owner, packet, Stage::AtOwner(*key)) {
+            Ok(None) => Some(self.receive_session_metadata(interface, packet, key, None)),
+            elsewhere => elsewhere.transpose(),
+        }
     }
 
     /// Handles a packet with signed session metadata. `matched` is the session on whose waypoints it arrived, if any.
@@ -161,9 +153,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let (step, context) = processed?;
         let outcome = match step {
             NextStep::Data { hit, data, .. }
-                if self
-                    .peer_session(hit.slot)
-                    .is_some_and(|(_, it)| it.encrypted) =>
+                if self.peering(hit.slot).is_some_and(|it| it.encrypted) =>
             {
                 self.receive_encrypted(packet, hit, data)
             }
@@ -227,10 +217,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
         let path = self.path_of_sender(interface, &header, key, matched)?;
-        let opened = path
-            .plan
-            .security
-            .open(payload, &block, self.env.unix_ms, clear);
+        let security = &path.plan.security;
+        let opened = security.open(payload, &block, self.env.unix_ms, clear);
         let (attributes, data) =
             opened.inspect_err(|_| path.counters.count(PathCounter::Forged))?;
         let metadata = VerifiedMetadata {
@@ -239,21 +227,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             path,
             key: *key,
         };
-        let (context, is_inventory) = (
-            metadata.context_id(),
-            header.control == Some(Control::INVENTORY),
-        );
+        let context = metadata.context_id();
+        let is_inventory = header.control == Some(Control::INVENTORY);
         let is_old = metadata.stamp().sent_us < self.horizon_us(path);
         if is_inventory && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
             path.counters.count(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         if is_inventory {
-            self.state
-                .svr
-                .inventory
-                .receive(&path.plan.peer, data, self.env.now);
-            self.state.svr.keep_monitoring(self.env.now);
+            let svr = &mut self.state.svr;
+            svr.inventory.receive(&path.plan.peer, data, self.env.now);
+            svr.keep_monitoring(self.env.now);
             return Ok((NextStep::Done(Outcome::Consumed), None));
         }
         let slot = self.apply_metadata((interface, packet), &metadata, matched);
@@ -306,10 +290,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             let Some(slot) = self.accept_context((interface, packet), metadata, matched)? else {
                 return Ok(None);
             };
-            self.state
-                .svr
-                .reorder_queue
-                .release(&metadata.key, &mut self.state.follow_ups);
+            let queue = &mut self.state.svr.reorder_queue;
+            queue.release(&metadata.key, &mut self.state.follow_ups);
             slot
         } else if let Some(slot) = self.find_referenced_session(metadata, matched, event) {
             slot
@@ -330,18 +312,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }
             return Ok(Some(slot));
         }
-        if !self
-            .state
-            .table
-            .dialogue(slot)
-            .is_some_and(|it| it.accept_if_newest(metadata.stamp()))
-        {
+        let handshake = self.state.table.dialogue(slot);
+        if !handshake.is_some_and(|it| it.accept_if_newest(metadata.stamp())) {
             // Packets can be reordered or delayed. The data of an outdated one is forwarded, but its metadata is
             // ignored.
-            return metadata
-                .header
-                .control
-                .map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
+            let control = metadata.header.control;
+            return control.map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
         }
         self.handle_session_event(packet, metadata, slot, event)?;
         if metadata.is_context()
@@ -408,11 +384,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Some(signal) = self.step_handshake(slot, event) else {
             return Ok(());
         };
-        let reply_route = match metadata
-            .header
-            .numbers
-            .filter(|_| signal == MetadataMessage::Context)
-        {
+        let numbers = metadata.header.numbers;
+        let reply_route = match numbers.filter(|_| signal == MetadataMessage::Context) {
             Some(numbers) => self
                 .path_of(slot)
                 .zip(self.in_band_route(slot, numbers.reversed())),

@@ -102,11 +102,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Route::Peers(preference) = verdict.route else {
             return None;
         };
-        let reverse = self
-            .env
-            .decider()
-            .reverse_hop(home, &context)
-            .unwrap_or(current_hops.reverse.closed());
+        let reverse = env.decider().reverse_hop(home, &context);
+        let reverse = reverse.unwrap_or(current_hops.reverse.closed());
         let present = self.path_of(slot);
         // A session leaves a failed path even if the other paths are at their waypoint limit.
         let is_gone = present
@@ -126,10 +123,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let has_roamed =
             |it: &&PathSnapshot| it.state.status == Status::Up && it.state.remote.ip != remote;
         if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
-            return Some(
-                self.move_to_path(slot, (to, preference), reverse)
-                    .map_or(Revalidated::Unchanged, |()| Revalidated::WaypointsChanged),
-            );
+            let moved = self.move_to_path(slot, (to, preference), reverse);
+            return Some(moved.map_or(Revalidated::Unchanged, |()| Revalidated::WaypointsChanged));
         }
         let present = present.filter(|it| preference.allows(&it.plan))?;
         let forward = self.hop_on(present, &session.outgoing_key(Direction::Forward));
@@ -174,14 +169,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             Status::Up | Status::HoldDown => path.state.remote.ip == key.dst.ip,
             Status::Down => false,
         });
-        self.step_handshake(
-            slot,
-            if works {
-                Event::PathUp
-            } else {
-                Event::PathDown
-            },
-        );
+        let event = if works {
+            Event::PathUp
+        } else {
+            Event::PathDown
+        };
+        self.step_handshake(slot, event);
         Some(compare_hops(current_hops, Hops { forward, reverse }))
     }
 
@@ -191,12 +184,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (to, preference): (&PathSnapshot, &PathPreference),
         reverse: Hop,
     ) -> Option<()> {
-        let (context, transport) = self
-            .peer_session(slot)
-            .map(|(_, it)| (it.context, it.transport()))?;
-        let is_gone = self
-            .path_of(slot)
-            .is_none_or(|it| it.state.status == Status::Down);
+        let (context, transport) = self.peering(slot).map(|it| (it.context, it.transport()))?;
+        let present = self.path_of(slot);
+        let is_gone = present.is_none_or(|it| it.state.status == Status::Down);
         let (view, forward) = self.allocate_waypoints(to, &context, transport).ok()?;
         let second = self.choose_duplicate_path(preference, &context, to);
         let table = &mut self.state.table;
@@ -253,10 +243,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// Whether this shard has less than its share of a path's `max-way-points`.
     fn has_free_waypoints(&self, path: &PathSnapshot) -> bool {
-        let taken = self
-            .state
-            .table
-            .initiated_count((path.plan.local, path.state.remote.ip));
+        let ends = (path.plan.local, path.state.remote.ip);
+        let taken = self.state.table.initiated_count(ends);
         taken < shard_limit(path.plan.max_waypoints, self.state.shards)
     }
 

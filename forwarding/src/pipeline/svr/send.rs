@@ -14,7 +14,6 @@ use wire::{IpPacket, Payload};
 use super::GLOBAL_TENANT;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
-use crate::neighbors::table::NeighborKey;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::Pipeline;
 use crate::state::env::BatchEnv;
@@ -157,26 +156,25 @@ impl<O: Outbox> Pipeline<'_, O> {
                 (attributes.moves, attributes.my_view, attributes.your_view) = (None, None, None);
             }
         }
-        self.state.svr.payload.clear();
-        self.state
-            .svr
-            .append_signed((self.env, path), (header, &attributes), data)
+        let svr = &mut self.state.svr;
+        svr.payload.clear();
+        svr.append_signed((self.env, path), (header, &attributes), data)
     }
 
     /// Sends metadata about a session in a generated packet. Returns whether it was sent.
     pub(super) fn send_metadata(
         &mut self,
         (slot, path): (Slot, &PathSnapshot),
-        say: MetadataMessage,
+        message: MetadataMessage,
         route: &PacketRoute,
     ) -> bool {
         let header = Header {
             control: Some(Control::KeepAlive),
-            numbers: (say == MetadataMessage::EnableMetadata).then_some(route.numbers),
+            numbers: (message == MetadataMessage::EnableMetadata).then_some(route.numbers),
             ..Header::default()
         };
-        let is_sent =
-            self.build_payload((slot, path), say, header, &[]).is_ok() && self.send_signed(route);
+        let built = self.build_payload((slot, path), message, header, &[]);
+        let is_sent = built.is_ok() && self.send_signed(route);
         if is_sent {
             path.counters.count(PathCounter::MetadataAdded);
         }
@@ -221,20 +219,16 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// The route for packets with `key` through `hop`. If the neighbour is unresolved, requests its resolution and
     /// returns `None`.
     pub(super) fn resolve_route(&mut self, hop: Hop, key: FlowKey) -> Option<PacketRoute> {
-        let Hop {
-            interface,
-            neighbor: ip,
-        } = hop;
-        let egress = self.env.topology.by_giid(interface)?;
-        let Some(known) = self.env.neighbors.get(&NeighborKey { interface, ip }) else {
-            self.out
-                .notify_neighbors(neighbor::Event::Needed { interface, ip });
+        let egress = self.env.topology.by_giid(hop.interface)?;
+        let Some(known) = self.env.neighbors.get(&hop.into()) else {
+            self.request_neighbor(hop.into());
             return None;
         };
+        let mac = egress.forwarding_mac(hop.neighbor);
         Some(PacketRoute {
             egress: egress.port,
             dst_mac: known.use_mac(),
-            src_mac: self.env.source_mac(egress, egress.forwarding_mac(ip)),
+            src_mac: self.env.source_mac(egress, mac),
             key,
             numbers: TcpNumbers::default(),
             tos: 0,

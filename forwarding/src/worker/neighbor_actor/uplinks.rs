@@ -10,15 +10,10 @@ use crate::neighbors::path_probes::ECHO_ID;
 impl NeighborActor {
     /// Pings the targets that are due. The source is the shared address, so only the active node probes a shared interface.
     pub(super) fn probe_paths(&mut self, now: Instant) {
-        let (routing, parts) = (
-            self.shared.routing.load_full(),
-            self.gates.forwarding_states(),
-        );
-        let all = routing
-            .next_hops
-            .probe_targets
-            .iter()
-            .map(|(target, interval)| (*target, *interval));
+        let routing = self.shared.routing.load_full();
+        let parts = self.gates.forwarding_states();
+        let all = routing.next_hops.probe_targets.iter();
+        let all = all.map(|(target, interval)| (*target, *interval));
         let targets: Vec<_> = all
             .filter(|(target, _)| {
                 let interface = self.topology.by_giid(target.hop.interface);

@@ -107,10 +107,8 @@ impl<P: DnsPort> Link<P> {
         hosts: Arc<String>,
     ) -> io::Result<()> {
         for ip in addresses - &self.addresses {
-            let add = self
-                .netlink
-                .address()
-                .add(self.ifindex, ip, IpNet::from(ip).prefix_len());
+            let prefix_len = IpNet::from(ip).prefix_len();
+            let add = self.netlink.address().add(self.ifindex, ip, prefix_len);
             add.execute().await.map_err(io::Error::other)?;
             if self.addresses.iter().all(|it| it.is_ipv4() != ip.is_ipv4()) {
                 let default_route = match ip {

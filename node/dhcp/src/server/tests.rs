@@ -48,7 +48,7 @@ impl Fixture {
             };
             probes.start(Giid(1), ip);
             if let Some(user) = self.3.get(&ip) {
-                probes.heard(
+                probes.record_reply(
                     Station {
                         mac: MacAddr([*user; 6]),
                         ip,

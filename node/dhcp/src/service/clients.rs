@@ -40,12 +40,8 @@ impl Clients {
             }
             let last = context.store.table.displayed_uplink(interface, now);
             let last = last.filter(|it| it.check(&subnets).is_ok());
-            resolvers.extend(
-                last.iter()
-                    .flat_map(|it| &it.resolvers)
-                    .copied()
-                    .map(IpAddr::V4),
-            );
+            let servers = last.iter().flat_map(|it| &it.resolvers);
+            resolvers.extend(servers.copied().map(IpAddr::V4));
             let lease = last.filter(|it| !it.is_withdrawn());
             subnets.extend(lease.as_ref().map(|it| it.address));
             leases.extend(lease.as_ref().map(|it| (interface, it.settings())));
@@ -109,9 +105,9 @@ fn maintain(
         table.set_uplink(interface, answer, now);
     }
     let last = table.uplink(interface);
-    if last
-        .as_ref()
-        .is_some_and(|it| !it.is_withdrawn() && !client.may_use(it, now.ms))
+    if let Some(lease) = &last
+        && !lease.is_withdrawn()
+        && !client.may_use(lease, now.ms)
     {
         table.withdraw_uplink(interface);
     }

@@ -102,7 +102,7 @@ impl Servers {
 
     fn read_probe_replies(&mut self, context: &Context<impl Network>) {
         for sender in context.network.probe_replies(&context.plan) {
-            self.probes.heard(sender, context.now().ms);
+            self.probes.record_reply(sender, context.now().ms);
         }
     }
 
@@ -131,9 +131,8 @@ impl Servers {
         let (message, table) = (&received.message, &mut context.store.table);
         let request = Request::new(server, message, table, &self.probes, now);
         if may_claim && let Some(claim) = request.as_ref().and_then(|it| it.claim(table)) {
-            return context
-                .store
-                .claim(claim, Parked::Claim(Box::new(received)));
+            let parked = Parked::Claim(Box::new(received));
+            return context.store.claim(claim, parked);
         }
         let decision = request.map_or(Decision::Ignore, |it| it.decide(table, &mut self.offers));
         tracing::debug!(client = %message.chaddr, ?decision, "DHCP request");

@@ -56,17 +56,15 @@ impl Table {
     /// The next message for the peer.
     pub(crate) fn update(&mut self, claims: Vec<(Ipv4Addr, Host)>, now_ms: u64) -> Update {
         let addresses: Vec<_> = self.pending.iter().copied().take(BATCH).collect();
+        let bindings = addresses.into_iter().filter_map(|it| self.export(it));
+        let bindings = bindings.collect();
+        let is_last = self.pending.len() <= BATCH;
         let mut update = Update {
             share: self.durable.share,
-            bindings: addresses
-                .into_iter()
-                .filter_map(|it| self.export(it))
-                .collect(),
+            bindings,
             uplinks: self.durable.uplinks.clone(),
             claims,
-            completes: self
-                .peer_incarnation
-                .filter(|_| self.pending.len() <= BATCH),
+            completes: self.peer_incarnation.filter(|_| is_last),
             remaining: Remaining::default(),
         };
         update.remaining = Remaining::of(update.timers(), now_ms);
@@ -141,11 +139,8 @@ impl Table {
         let own = usize::from(self.durable.share == Share::Odd);
         for (address, theirs) in bindings {
             let is_known = self.get(address) == Some(&theirs);
-            let ours = self
-                .durable
-                .bindings
-                .entry(address)
-                .or_insert_with(|| theirs.clone());
+            let entry = self.durable.bindings.entry(address);
+            let ours = entry.or_insert_with(|| theirs.clone());
             if !self.recovery.unconfirmed.contains(&address) {
                 ours.supersede(&theirs, own, now_ms);
             }
@@ -162,11 +157,8 @@ impl Table {
     /// saw a renewal. A node that is alone retires nothing, so it can renew all that it knows.
     fn review_retirements(&mut self, now_ms: u64) {
         for (address, binding) in &mut self.durable.bindings {
-            match (
-                self.durable.share.owns(*address),
-                binding.is_retired,
-                binding.is_live(now_ms),
-            ) {
+            let is_owner = self.durable.share.owns(*address);
+            match (is_owner, binding.is_retired, binding.is_live(now_ms)) {
                 (false, false, false) => binding.is_retired = true,
                 (true, true, true) => {
                     binding.generation += 1;

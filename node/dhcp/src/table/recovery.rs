@@ -79,10 +79,8 @@ impl Table {
     pub(super) fn record_progress(&mut self, is_last: bool, now_ms: u64) {
         if is_last {
             self.is_saved &= std::mem::take(&mut self.durable.incomplete_until_ms) == 0;
-            (
-                self.durable.incomplete.ends_ms,
-                self.recovery.awaits_peer_until_ms,
-            ) = (0, 0);
+            self.durable.incomplete.ends_ms = 0;
+            self.recovery.awaits_peer_until_ms = 0;
         } else if self.awaits_peer(now_ms) {
             self.recovery.awaits_peer_until_ms = now_ms + PEER_WAIT_MS;
         }

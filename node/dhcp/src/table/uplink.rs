@@ -20,10 +20,8 @@ pub(super) struct Uplink {
 
 impl Uplink {
     pub(super) fn timed(&mut self) -> Timed<'_> {
-        (
-            self.lease.as_ref().map_or(0, |it| it.expires_ms),
-            &mut self.timer,
-        )
+        let expires_ms = self.lease.as_ref().map_or(0, |it| it.expires_ms);
+        (expires_ms, &mut self.timer)
     }
 }
 

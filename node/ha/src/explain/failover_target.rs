@@ -16,14 +16,12 @@ pub(super) const FABRIC_SWITCH_TIME: Duration = Duration::from_millis(20);
 /// The node that would take over.
 pub(super) struct FailoverTarget {
     name: String,
-    /// Whether the node could forward after a takeover.
     pub(super) can_forward: bool,
     /// The number of sessions that a takeover would lose, if known.
     pub(super) sessions_lost: Option<u64>,
     /// The interface on which the node replies to probes, if its heartbeats are missing.
     replies_on: Option<Name>,
     pub(super) unready_role: Option<NodeRole>,
-    /// The interfaces that are down on this failover target.
     interfaces_down: Vec<Name>,
     /// The tracked neighbours and networks that only the failover target cannot reach.
     unreached: Vec<String>,
@@ -48,19 +46,14 @@ impl FailoverTarget {
         let pending = active.map_or(0, |active| active.pending);
         let unreplicated = site.sessions.map(|all| pending.min(all));
         // Heartbeats are more recent than reports: a peer that has just released the role still has all sessions.
-        let has_left = site
-            .facts
-            .peer
-            .as_ref()
-            .is_some_and(|it| it.has_heartbeats && it.active.is_none());
+        let peer = site.facts.peer.as_ref();
+        let has_left = peer.is_some_and(|it| it.has_heartbeats && it.active.is_none());
         let role = standby.map(|standby| standby.role);
-        let role = role.map(|it| {
-            if has_left && it == NodeRole::Active {
-                NodeRole::StandbyReady
-            } else {
-                it
-            }
-        });
+        let role = if has_left && role == Some(NodeRole::Active) {
+            Some(NodeRole::StandbyReady)
+        } else {
+            role
+        };
         let (can_forward, sessions_lost) = match role {
             Some(NodeRole::StandbyReady) => (true, unreplicated),
             Some(NodeRole::Failed) if has_link && holds_everything => (true, unreplicated),
@@ -109,15 +102,13 @@ impl FailoverTarget {
     }
 
     fn takeover_summary(&self) -> String {
-        let Self {
-            name, unready_role, ..
-        } = self;
+        let name = &self.name;
         if let Some(interface) = &self.replies_on {
             return format!(
                 "node {name} takes over: it is silent on every HA link, but answers on {interface}"
             );
         }
-        match (unready_role, self.interfaces_down.as_slice()) {
+        match (self.unready_role, self.interfaces_down.as_slice()) {
             (None, _) => format!("node {name} takes over"),
             (Some(NodeRole::Failed), down) if !down.is_empty() => {
                 let down: Vec<_> = down.iter().map(Name::as_str).collect();
@@ -139,52 +130,37 @@ impl FailoverTarget {
         let part = Component::Interface(interface.clone());
         let (active, down) = &self.active_node;
         if down.contains(interface) {
-            return Consequence {
-                part,
-                effect: format!("no change: it is already down on node {active}"),
-                gap: None,
-                sessions_lost: Some(0),
-            };
+            let effect = format!("no change: it is already down on node {active}");
+            return Consequence::outage(part, effect, Some(0));
         }
         let down = down.len() + 1;
         let lends = self.replies_on.is_none() && !self.interfaces_down.contains(interface);
         if self.can_forward && self.interfaces_down.len() < down {
+            let skew = self.replies_on.as_ref().map(|_| site.timers.skew);
+            let detection = LINK_DETECTION_TIME + skew.unwrap_or_default();
             Consequence {
                 part,
                 effect: self.takeover_effect(),
-                gap: self.gap(
-                    if self.replies_on.is_some() {
-                        LINK_DETECTION_TIME + site.timers.skew
-                    } else {
-                        LINK_DETECTION_TIME
-                    }
-                    .max(site.timers.probe_hold),
-                ),
+                gap: self.gap(detection.max(site.timers.probe_hold)),
                 sessions_lost: self.sessions_lost,
             }
         } else if self.can_forward && lends {
+            let name = &self.name;
             Consequence {
                 part,
-                effect: format!(
-                    "node {active} keeps forwarding through node {}'s link",
-                    self.name
-                ),
+                effect: format!("node {active} keeps forwarding through node {name}'s link"),
                 gap: Some(FABRIC_SWITCH_TIME),
                 sessions_lost: Some(0),
             }
         } else {
-            Consequence {
-                part,
-                effect: if down < site.interfaces.len() {
-                    format!(
-                        "node {active} keeps forwarding on the other interfaces; this one is out of service until repaired"
-                    )
-                } else {
-                    "forwarding stops until it is repaired".to_owned()
-                },
-                gap: None,
-                sessions_lost: site.sessions,
-            }
+            let effect = if down < site.interfaces.len() {
+                format!(
+                    "node {active} keeps forwarding on the other interfaces; this one is out of service until repaired"
+                )
+            } else {
+                "forwarding stops until it is repaired".to_owned()
+            };
+            Consequence::outage(part, effect, site.sessions)
         }
     }
 }

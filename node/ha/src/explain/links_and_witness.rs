@@ -1,7 +1,5 @@
 //! Predicts the effect of HA link and witness failures.
 
-use core::time::Duration;
-
 use types::Name;
 
 use super::{Component, Consequence, ExplainInputs};
@@ -14,10 +12,8 @@ impl ExplainInputs<'_> {
         let reports = peer.and_then(|peer| peer.report.as_ref());
         let mut nodes = core::iter::once(&self.facts.here).chain(reports);
         let has_stopped = |node: &&NodeFacts| {
-            let groups = [&node.control, &node.state];
-            groups
-                .iter()
-                .any(|group| matches!(group, Quorum::Stopped { .. }))
+            let is_stopped = |group: &Quorum| matches!(group, Quorum::Stopped { .. });
+            is_stopped(&node.control) || is_stopped(&node.state)
         };
         let effect = if let Some(node) = nodes.find(has_stopped) {
             &*format!(
@@ -34,12 +30,7 @@ impl ExplainInputs<'_> {
         } else {
             "the configuration is read-only until it or the peer recovers; forwarding continues"
         };
-        Consequence {
-            part: Component::Witness(witness.name.clone()),
-            effect: effect.to_owned(),
-            gap: Some(Duration::ZERO),
-            sessions_lost: Some(0),
-        }
+        Consequence::harmless(Component::Witness(witness.name.clone()), effect.to_owned())
     }
 
     pub(super) fn link_fails(&self, name: &Name) -> Consequence {
@@ -58,12 +49,7 @@ impl ExplainInputs<'_> {
                     .to_owned()
             }
         };
-        Consequence {
-            part: Component::HaLink(name.clone()),
-            effect,
-            gap: Some(Duration::ZERO),
-            sessions_lost: Some(0),
-        }
+        Consequence::harmless(Component::HaLink(name.clone()), effect)
     }
 
     /// Predicts the loss of the last HA link while the redundancy groups are active on different nodes.

@@ -32,19 +32,10 @@ impl QuorumDecision {
 
     /// Whether both decisions are equal, ignoring the remaining times.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Waiting(mine), Self::Waiting(theirs)) => {
-                mine.len() == theirs.len()
-                    && mine
-                        .iter()
-                        .zip(theirs)
-                        .all(|(mine, theirs)| mine.is_equivalent(theirs))
-            }
-            (
-                Self::HasQuorum | Self::Waiting(_) | Self::Frozen | Self::Forcing,
-                Self::HasQuorum | Self::Waiting(_) | Self::Frozen | Self::Forcing,
-            ) => self == other,
-        }
+        let (Self::Waiting(ours), Self::Waiting(theirs)) = (self, other) else {
+            return self == other;
+        };
+        ours.len() == theirs.len() && ours.iter().zip(theirs).all(|(a, b)| a.is_equivalent(b))
     }
 }
 
@@ -78,20 +69,10 @@ pub enum WaitReason {
 
 impl WaitReason {
     fn is_equivalent(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Election { .. }, Self::Election { .. })
-            | (Self::Hold { .. }, Self::Hold { .. }) => true,
-            (
-                Self::Election { .. }
-                | Self::PeerReachable { .. }
-                | Self::Hold { .. }
-                | Self::NoTieBreaker,
-                Self::Election { .. }
-                | Self::PeerReachable { .. }
-                | Self::Hold { .. }
-                | Self::NoTieBreaker,
-            ) => self == other,
-        }
+        matches!(
+            (self, other),
+            (Self::Election { .. }, Self::Election { .. }) | (Self::Hold { .. }, Self::Hold { .. })
+        ) || self == other
     }
 }
 
@@ -99,19 +80,13 @@ impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Election { left } => {
-                write!(
-                    f,
-                    "an election may be under way for {} ms",
-                    left.as_millis()
-                )
+                let ms = left.as_millis();
+                write!(f, "an election may be under way for {ms} ms")
             }
             Self::PeerReachable { on } => write!(f, "the peer is heard on {on}"),
             Self::Hold { left } => {
-                write!(
-                    f,
-                    "the peer must stay silent for {} ms more",
-                    left.as_millis()
-                )
+                let ms = left.as_millis();
+                write!(f, "the peer must stay silent for {ms} ms more")
             }
             Self::NoTieBreaker => f.write_str("no anchor answers: this node may be isolated"),
         }

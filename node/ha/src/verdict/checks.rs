@@ -41,26 +41,19 @@ pub(super) fn run_all(facts: &PairFacts) -> Vec<CheckFailure> {
             for_each_group(facts, &mut failed, standby);
             failed.extend(node::clocks(&facts.here, peer));
         }
-        None => failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Peer,
-            verdict: Verdict::Unprotected,
-            found: "this router has one node".to_owned(),
-            next_step: "add a second node for redundancy".to_owned(),
-        }),
+        None => failed.push(CheckFailure::unprotected(
+            Check::Peer,
+            "this router has one node",
+            "add a second node for redundancy",
+        )),
     }
     if facts.state_matches == Some(false) {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Drift,
-            verdict: Verdict::Unprotected,
-            found: "the committed session tables of the nodes differ at the same log index".to_owned(),
-            next_step: "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
-             its peer; if this recurs, test the memory of both machines"
-                .to_owned(),
-        });
+        failed.push(CheckFailure::unprotected(
+            Check::Drift,
+            "the committed session tables of the nodes differ at the same log index",
+            "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
+             its peer; if this recurs, test the memory of both machines",
+        ));
     }
     links(facts, &mut failed);
     witness(facts, &mut failed);
@@ -70,13 +63,12 @@ pub(super) fn run_all(facts: &PairFacts) -> Vec<CheckFailure> {
 
     node::stopped(&nodes, &mut failed);
     for_each_group(facts, &mut failed, links_via_peer);
+    let has_all_links =
+        |it: &&NodeFacts| it.interfaces_down.is_empty() && it.isolated().next().is_none();
     for facts in &nodes {
         node::each_node(facts, &mut failed);
         // Skip this if a link is down: that is already reported, and explains missing advertisements.
-        if nodes
-            .iter()
-            .all(|node| node.interfaces_down.is_empty() && node.isolated().next().is_none())
-        {
+        if nodes.iter().all(has_all_links) {
             node::missing_advertisements(facts, &mut failed);
         }
     }
@@ -95,30 +87,18 @@ fn maintenance(work: &Maintenance) -> CheckFailure {
             by,
             why,
         } => {
-            let why = if why.is_empty() {
-                String::new()
-            } else {
-                format!(": {why}")
-            };
-            (
-                format!(
-                    "node {name} is in maintenance for {} at most, by {by}{why}",
-                    format_duration(*left)
-                ),
-                format!(
-                    "'tandem request ha maintenance --end' on node {name} when the work is done"
-                ),
-            )
+            let left = format_duration(*left);
+            let separator = if why.is_empty() { "" } else { ": " };
+            let found = format!(
+                "node {name} is in maintenance for {left} at most, by {by}{separator}{why}"
+            );
+            let next_step = format!(
+                "'tandem request ha maintenance --end' on node {name} when the work is done"
+            );
+            (found, next_step)
         }
     };
-    CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::Maintenance,
-        verdict: Verdict::Maintenance,
-        found,
-        next_step,
-    }
+    CheckFailure::new(Check::Maintenance, Verdict::Maintenance, &found, &next_step)
 }
 
 fn format_duration(time: Duration) -> String {
@@ -130,112 +110,72 @@ fn format_duration(time: Duration) -> String {
 }
 
 fn quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
-    for (group, quorum) in [
-        ("control", &facts.here.control),
-        ("state", &facts.here.state),
-    ] {
-        let (found, next_step) = match quorum {
-            // A stopped group is reported by its own check, for either node.
-            Quorum::Ok | Quorum::Stopped { .. } => continue,
-            Quorum::NoLeader => (
-                format!("the {group} group has no leader"),
-                if facts.witness.is_some() && facts.peer.is_none() {
-                    "check the witness with 'tandem show cluster': its vote is needed. If it is reachable, its log \
+    let here = &facts.here;
+    for (group, quorum) in [("control", &here.control), ("state", &here.state)] {
+        // A stopped group is reported by its own check, for either node.
+        if *quorum != Quorum::NoLeader {
+            continue;
+        }
+        let found = format!("the {group} group has no leader");
+        let next_step = if facts.witness.is_some() && facts.peer.is_none() {
+            "check the witness with 'tandem show cluster': its vote is needed. If it is reachable, its log \
                      is ahead of this node's; 'tandem request cluster force-quorum' continues from the local data"
-                } else if facts.witness.as_ref().is_some_and(|witness| !witness.votes) {
-                    "find the unreachable member with 'tandem show cluster': until the witness is a voter, both nodes are needed"
-                } else if facts.witness.is_some() {
-                    "find unreachable or non-voting members with 'tandem show cluster': two votes of three are needed"
-                } else {
-                    // `show cluster` knows whether and with which command this node can continue alone.
-                    "see 'tandem show cluster' for the cause and next step: without a witness both nodes are needed"
-                }
-                .to_owned(),
-            ),
+        } else if facts.witness.as_ref().is_some_and(|witness| !witness.votes) {
+            "find the unreachable member with 'tandem show cluster': until the witness is a voter, both nodes are needed"
+        } else if facts.witness.is_some() {
+            "find unreachable or non-voting members with 'tandem show cluster': two votes of three are needed"
+        } else {
+            // `show cluster` knows whether and with which command this node can continue alone.
+            "see 'tandem show cluster' for the cause and next step: without a witness both nodes are needed"
         };
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Quorum,
-            verdict: Verdict::NoQuorum,
-            found,
-            next_step,
-        });
+        let failure = CheckFailure::new(Check::Quorum, Verdict::NoQuorum, &found, next_step);
+        failed.push(failure);
     }
 }
 
 fn peer_reachability(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
+    let name = &peer.name;
     if !peer.has_heartbeats && peer.has_invalid_datagrams {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Peer,
-            verdict: Verdict::Unprotected,
-            found: format!(
-                "datagrams arrive from node {}, but none is a valid heartbeat for this pair",
-                peer.name
-            ),
-            next_step: "check that identity/heartbeat.key is identical on both nodes, then compare their versions. If \
-             the first redundancy-group has changed since a node started, restart that node"
-                .to_owned(),
-        });
+        failed.push(CheckFailure::unprotected(
+            Check::Peer,
+            &format!("datagrams arrive from node {name}, but none is a valid heartbeat for this pair"),
+            "check that identity/heartbeat.key is identical on both nodes, then compare their versions. If \
+             the first redundancy-group has changed since a node started, restart that node",
+        ));
     } else if !peer.has_heartbeats && peer.responds_to_raft {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Peer,
-            verdict: Verdict::Unprotected,
-            found: format!("node {} is reachable in the cluster but is silent on every HA link", peer.name),
-            next_step: "run 'tandem show ha' on that node: it may be waiting for a network device or a lost store. \
-             Otherwise check the HA links and their addresses in each node.toml"
-                .to_owned(),
-        });
+        failed.push(CheckFailure::unprotected(
+            Check::Peer,
+            &format!("node {name} is reachable in the cluster but is silent on every HA link"),
+            "run 'tandem show ha' on that node: it may be waiting for a network device or a lost store. \
+             Otherwise check the HA links and their addresses in each node.toml",
+        ));
     } else if !peer.has_heartbeats {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Peer,
-            verdict: Verdict::Unprotected,
-            found: format!("node {} is silent on every HA link", peer.name),
-            next_step: format!(
-                "check that node {} is running, then the HA links and their addresses in each node.toml",
-                peer.name
-            ),
-        });
+        failed.push(CheckFailure::unprotected(
+            Check::Peer,
+            &format!("node {name} is silent on every HA link"),
+            &format!("check that node {name} is running, then the HA links and their addresses in each node.toml"),
+        ));
     } else if peer.report.is_none() {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Peer,
-            verdict: Verdict::Degraded,
-            found: format!(
-                "node {} sends heartbeats but no recent status report",
-                peer.name
-            ),
-            next_step: "if it has just started, wait a few seconds. Otherwise the cluster connection is down: check for \
+        failed.push(CheckFailure::degraded(
+            Check::Peer,
+            &format!("node {name} sends heartbeats but no recent status report"),
+            "if it has just started, wait a few seconds. Otherwise the cluster connection is down: check for \
              a TCP filter on the addresses in node.toml and for an expired certificate ('tandem cluster \
-             status' and the logs of both nodes)"
-                .to_owned(),
-        });
+             status' and the logs of both nodes)",
+        ));
     }
 }
 
 fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     // If the peer runs the committed revision, the mismatch is reported for this node instead.
-    if let Some(other) = peer
-        .differing_revision
-        .filter(|other| *other != here.revision)
-    {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Configuration,
-            verdict: Verdict::Degraded,
-            found: format!("node {} runs configuration {other}", peer.name),
-            next_step: "run 'tandem show ha' on that node to see why the committed configuration is not applied; \
-             traffic follows the active node's configuration"
-                .to_owned(),
-        });
+    let differing = peer.differing_revision;
+    if let Some(other) = differing.filter(|other| *other != here.revision) {
+        failed.push(CheckFailure::degraded(
+            Check::Configuration,
+            &format!("node {} runs configuration {other}", peer.name),
+            "run 'tandem show ha' on that node to see why the committed configuration is not applied; \
+             traffic follows the active node's configuration",
+        ));
     }
 }
 
@@ -249,16 +189,12 @@ fn links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
         failed.extend(facts.groups.iter().filter_map(role::blocked_heartbeats));
     }
     if facts.is_fabric_down {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::HaLinks,
-            verdict: Verdict::Degraded,
-            found: "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes".to_owned(),
-            next_step: "allow UDP between the nodes on the HA link port plus one; if the groups have changed, restart \
-             both nodes, one at a time"
-                .to_owned(),
-        });
+        failed.push(CheckFailure::degraded(
+            Check::HaLinks,
+            "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes",
+            "allow UDP between the nodes on the HA link port plus one; if the groups have changed, restart \
+             both nodes, one at a time",
+        ));
     }
     for link in &facts.links {
         let found = match (link.up, link.peer_receives) {
@@ -270,15 +206,11 @@ fn links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
             (false, _) => format!("no heartbeats arrive on HA link {}", link.name),
             (true, false) => format!("the peer receives no heartbeats on HA link {}", link.name),
         };
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::HaLinks,
-            verdict: Verdict::Degraded,
-            found,
-            next_step: "check 'tandem show ha links', then the cable, addresses and packet filters"
-                .to_owned(),
-        });
+        failed.push(CheckFailure::degraded(
+            Check::HaLinks,
+            &found,
+            "check 'tandem show ha links', then the cable, addresses and packet filters",
+        ));
     }
 }
 
@@ -316,17 +248,12 @@ fn witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
             "start it, or check the network path to it",
         ),
     };
-    failed.push(CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::Witness,
-        verdict: Verdict::Degraded,
-        found: match witness.name.as_str() {
-            "witness" => format!("the witness {found}"),
-            name => format!("witness {name} {found}"),
-        },
-        next_step: format!("{next_step}: without it a node failure loses the quorum"),
-    });
+    let found = match witness.name.as_str() {
+        "witness" => format!("the witness {found}"),
+        name => format!("witness {name} {found}"),
+    };
+    let next_step = format!("{next_step}: without it a node failure loses the quorum");
+    failed.push(CheckFailure::degraded(Check::Witness, &found, &next_step));
 }
 
 /// Reports configurations that were committed during a partition and then superseded.
@@ -335,47 +262,34 @@ fn candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let [first, ..] = names.as_slice() else {
         return;
     };
-    failed.push(CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::Candidates,
-        verdict: Verdict::Degraded,
-        found: format!(
+    failed.push(CheckFailure::degraded(
+        Check::Candidates,
+        &format!(
             "committed during a partition and not running: {}",
             names.join(", ")
         ),
-        next_step: format!(
+        &format!(
             "review it with 'tandem show config --candidate {first}', commit what is missing, then delete it \
              with 'tandem request cluster drop-candidate {first}'"
         ),
-    });
+    ));
 }
 
 fn overdue_drill(standby: &OverdueStandby) -> CheckFailure {
     let OverdueStandby { name, days, never } = standby;
-    CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::Drill,
-        verdict: Verdict::Degraded,
-        found: if *never {
-            format!("node {name} has not been active in the {days} days on record")
-        } else {
-            format!("node {name} was last active {days} days ago")
-        },
-        next_step: "run 'tandem request ha drill' to test it within ten seconds".to_owned(),
-    }
+    let found = if *never {
+        format!("node {name} has not been active in the {days} days on record")
+    } else {
+        format!("node {name} was last active {days} days ago")
+    };
+    let next_step = "run 'tandem request ha drill' to test it within ten seconds";
+    CheckFailure::degraded(Check::Drill, &found, next_step)
 }
 
 fn failed_drill((name, finding): &(String, String)) -> CheckFailure {
-    CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::Drill,
-        verdict: Verdict::Degraded,
-        found: format!("the last drill of node {name} has failed: {finding}"),
-        next_step:
-            "fix the cause and repeat the drill, with traffic if the failed one had traffic; see 'tandem show ha history' for the reports"
-                .to_owned(),
-    }
+    CheckFailure::degraded(
+        Check::Drill,
+        &format!("the last drill of node {name} has failed: {finding}"),
+        "fix the cause and repeat the drill, with traffic if the failed one had traffic; see 'tandem show ha history' for the reports",
+    )
 }

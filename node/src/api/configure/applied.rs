@@ -40,10 +40,8 @@ pub(super) async fn await_applied_on_both_nodes(
             return None;
         }
         let timeout = apply_timeout(&ctx.view.cluster.control.state()).min(left);
-        ctx.peer
-            .call::<bool>(Request::Applied(revision), timeout)
-            .await
-            .ok()
+        let request = Request::Applied(revision);
+        ctx.peer.call::<bool>(request, timeout).await.ok()
     };
     let (in_force, peer_in_force) = tokio::join!(here, on_peer);
     CommitConfigReply {
@@ -61,10 +59,8 @@ pub(crate) async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
     // Further commits may follow, so compare with the current committed state.
     let control = &ctx.cluster.control;
     let applied = running.wait_for(|running| running.has_reached(revision, &control.state()));
-    matches!(
-        tokio::time::timeout(apply_timeout(&known), applied).await,
-        Ok(Ok(_))
-    )
+    let applied = tokio::time::timeout(apply_timeout(&known), applied).await;
+    matches!(applied, Ok(Ok(_)))
 }
 
 /// Waits up to `APPLY_TIMEOUT` for `revision` to be committed locally, and returns the control state either way.

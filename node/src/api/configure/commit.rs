@@ -29,7 +29,7 @@ use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
-use crate::review::{Review, review};
+use crate::review::{Review, problem_lines, review};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{replicate_span, validate_span};
@@ -44,10 +44,8 @@ pub(crate) async fn commit_config(
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
     let (started, validation) = (ctx.view.clock.now(), validate_span());
-    if let Some(base) = commit
-        .base
-        .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
-    {
+    let needs_base = commit.text.contains(HIDDEN) || !commit.edits.is_empty();
+    if let Some(base) = commit.base.filter(|_| needs_base) {
         // Hidden secrets and edits refer to the base revision, which the client may just have read from the peer.
         await_revision(&ctx.view, base).await;
     }
@@ -89,9 +87,7 @@ pub(crate) async fn commit_config(
             }
             run_blocking(move || Ok(proposal.stale_reply(&known))).await
         }
-        Ok(refused) => Err(ApiError::Refused {
-            reason: refused.to_string(),
-        }),
+        Ok(other) => Err(ApiError::refused(other)),
         Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
             Err(ApiError::Refused { reason })
         }
@@ -181,11 +177,7 @@ async fn commit_annotation(
     author: &str,
     at_unix_ms: u64,
 ) -> Result<Option<u64>, ApiError> {
-    let Commit {
-        comment,
-        confirm_within,
-        ..
-    } = &proposal.commit;
+    let (comment, confirm_within) = (&proposal.commit.comment, proposal.commit.confirm_within);
     let until = confirm_within.map(|time| at_unix_ms.saturating_add(millis(time)));
     if comment.is_empty() && until.is_none() {
         return Ok(None);
@@ -197,13 +189,8 @@ async fn commit_annotation(
         comment: comment.clone(),
         confirmation: until.map(|until_unix_ms| ConfirmationState::Pending { until_unix_ms }),
     };
-    match ctx
-        .view
-        .cluster
-        .control
-        .propose(ControlCommand::AnnotateCommit(annotation))
-        .await
-    {
+    let command = ControlCommand::AnnotateCommit(annotation);
+    match ctx.view.cluster.control.propose(command).await {
         Ok(_) => Ok(until),
         // Even if the annotation is committed later, it has no effect without its commit.
         Err(error) => Err(refused(&format!(
@@ -219,14 +206,9 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
     let Some(peer) = ctx.view.site.peer().filter(|_| should_validate) else {
         return Ok(None);
     };
-    match ctx
-        .peer
-        .call(
-            Request::ValidateConfig(proposal.text.clone()),
-            PEER_CHECK_TIMEOUT + processing_allowance(&proposal.text),
-        )
-        .await
-    {
+    let request = Request::ValidateConfig(proposal.text.clone());
+    let timeout = PEER_CHECK_TIMEOUT + processing_allowance(&proposal.text);
+    match ctx.peer.call(request, timeout).await {
         Ok(None::<String>) => Ok(None),
         Ok(Some(objection)) => Err(refused(&format!(
             "node {} rejects the configuration: {objection}. Use validate-local to skip its check",
@@ -244,11 +226,8 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
 pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>, ApiError> {
     let refused = |reason| ApiError::Refused { reason };
     let checked = ctx.config_cache.check(text).map_err(|problems| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        refused(format!(
-            "the configuration is not valid:\n{}",
-            list.join("\n")
-        ))
+        let list = problem_lines(&problems);
+        refused(format!("the configuration is not valid:\n{list}"))
     })?;
     check_devices(ctx, &checked.valid)?;
     // Every node of the cluster must appear in the configuration.
@@ -296,10 +275,8 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
 fn unreachable_peer(ctx: &NodeView) -> Option<String> {
     let verdict = ctx.verdict.get();
     let peer = ctx.site.peer()?;
-    let is_isolated = verdict
-        .assessment
-        .reasons
-        .contains(&NotReadyReason::SessionsNotArriving);
+    let reasons = &verdict.assessment.reasons;
+    let is_isolated = reasons.contains(&NotReadyReason::SessionsNotArriving);
     is_isolated.then(|| peer.name.to_string())
 }
 
@@ -352,9 +329,8 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or(Err(ApiError::NotRunning {
-        part: "blocking thread pool",
-    }))
+    let part = "blocking thread pool";
+    done.unwrap_or(Err(ApiError::NotRunning { part }))
 }
 
 fn config_reply(record: &ConfigRecord, committed: Revision) -> ConfigReply {

@@ -71,13 +71,12 @@ pub(crate) fn answer_compare(
     } else {
         parse_record(history_record(&committed, old)?)?
     };
+    let after = parse_record(history_record(&committed, new)?)?;
+    let changes = diff(&before, &after);
     Ok(CompareConfigReply {
         old: old.0,
         new: new.0,
-        changes: diff(&before, &parse_record(history_record(&committed, new)?)?)
-            .iter()
-            .map(config_change_row)
-            .collect(),
+        changes: changes.iter().map(config_change_row).collect(),
         ..CompareConfigReply::default()
     })
 }
@@ -89,15 +88,12 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
     let known = ctx.view.cluster.control.state();
     check_may_confirm(&known, &by.name, by.resources.is_some())?;
     let revision = known.revision();
-    let ending = ctx
-        .view
-        .cluster
-        .control
-        .propose(ControlCommand::EndConfirmedCommit {
-            revision,
-            confirmed: true,
-        });
-    let outcome = ending.await.map_err(|error| api_error(&error))?;
+    let command = ControlCommand::EndConfirmedCommit {
+        revision,
+        confirmed: true,
+    };
+    let outcome = ctx.view.cluster.control.propose(command).await;
+    let outcome = outcome.map_err(|error| api_error(&error))?;
     if outcome == ControlOutcome::Confirmation(Some(ConfirmationState::Confirmed)) {
         return Ok(ConfirmConfigReply {
             revision: revision.0,
@@ -121,11 +117,8 @@ pub(crate) fn history_record(
     revision: Revision,
 ) -> Result<&ConfigRecord, ApiError> {
     committed.history().get(revision).ok_or_else(|| {
-        let oldest = committed
-            .history()
-            .iter()
-            .next()
-            .map_or(0, |it| it.revision.0);
+        let oldest = committed.history().iter().next();
+        let oldest = oldest.map_or(0, |it| it.revision.0);
         refused(&format!(
             "revision {} is not in the history; available revisions: {oldest} to {}",
             revision.0,
@@ -163,6 +156,14 @@ pub(crate) fn config_change_row(change: &Change) -> ConfigChange {
     }
 }
 
+/// Whether the newest commit still awaits confirmation or its rollback.
+pub(super) fn is_unconfirmed(known: &ControlState) -> bool {
+    matches!(
+        known.confirmation_state(),
+        Some(ConfirmationState::Pending { .. } | ConfirmationState::Expired)
+    )
+}
+
 /// Denies a user who is restricted to part of the configuration (`is_confined`) from confirming another user's pending
 /// commit, which may affect any part.
 pub(crate) fn check_may_confirm(
@@ -170,15 +171,10 @@ pub(crate) fn check_may_confirm(
     by: &str,
     is_confined: bool,
 ) -> Result<(), ApiError> {
-    let awaits_confirmation = matches!(
-        known.confirmation_state(),
-        Some(ConfirmationState::Pending { .. } | ConfirmationState::Expired)
-    );
+    let is_restricted = is_confined && is_unconfirmed(known);
     let name = |author: &str| author.split(' ').next().map(str::to_owned);
-    match known
-        .config()
-        .filter(|record| is_confined && awaits_confirmation && name(&record.author) != name(by))
-    {
+    let is_foreign = |record: &&ConfigRecord| name(&record.author) != name(by);
+    match known.config().filter(|it| is_restricted && is_foreign(it)) {
         Some(record) => Err(ApiError::Denied {
             reason: format!(
                 "the commit of {} awaits confirmation, and this request would confirm it: wait until it is confirmed \
@@ -193,12 +189,10 @@ pub(crate) fn check_may_confirm(
 /// Refuses a commit comment that is too long or has non-printing characters, because it is shown on other operators'
 /// terminals.
 pub(crate) fn check_comment(comment: &str) -> Result<(), ApiError> {
-    if comment.len() > CommitAnnotation::MAX_COMMENT_BYTES || comment.contains(ops::is_nonprinting)
-    {
-        return Err(refused(&format!(
-            "a comment is one plain line of {} bytes at most",
-            CommitAnnotation::MAX_COMMENT_BYTES
-        )));
+    let most = CommitAnnotation::MAX_COMMENT_BYTES;
+    if comment.len() > most || comment.contains(ops::is_nonprinting) {
+        let reason = format!("a comment is one plain line of {most} bytes at most");
+        return Err(ApiError::Refused { reason });
     }
     Ok(())
 }

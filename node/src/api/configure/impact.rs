@@ -18,31 +18,25 @@ const MAX_LISTED_NAMES: usize = 8;
 /// Describes the impact of replacing the running configuration with `next`, with one message per affected area.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     let now = ctx.running.get().committed.clone();
-    let Some((old, new)) = now
-        .router(&ctx.site.router)
-        .zip(next.router(&ctx.site.router))
-    else {
+    let name = &ctx.site.router;
+    let Some((old, new)) = now.router(name).zip(next.router(name)) else {
         return Vec::new();
     };
     let mut sentences = session_impact(ctx, [&now, next], [old, new]);
     let devices = [old, new].map(|it| {
         it.nodes.iter().flat_map(|node| {
-            node.device_interfaces
-                .iter()
-                .map(move |it| (&node.name, it))
+            let devices = node.device_interfaces.iter();
+            devices.map(move |it| (&node.name, it))
         })
     });
     let interfaces = changed_names(devices, |(node, device)| format!("{node}:{}", device.name));
     if !interfaces.is_empty() {
-        sentences.push(format!(
-            "Interfaces: {} added, removed or changed.",
-            format_names(&interfaces)
-        ));
+        let names = format_names(&interfaces);
+        sentences.push(format!("Interfaces: {names} added, removed or changed."));
     }
     sentences.extend(released_devices(ctx, old, new));
-    let routes = changed_names([old, new].map(|it| it.static_routes.iter()), |it| {
-        it.prefix.to_string()
-    });
+    let routes = [old, new].map(|it| it.static_routes.iter());
+    let routes = changed_names(routes, |it| it.prefix.to_string());
     if !routes.is_empty() {
         sentences.push(format!(
             "Routes: static routes to {} added, removed or changed.",
@@ -61,10 +55,8 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         sentences.extend(metric_disk_impact(ctx, old, new));
     }
     let checks = |it: &Valid| {
-        matches!(
-            it.authority().session_recovery,
-            SessionRecovery::InactivityBased(_)
-        )
+        let recovery = &it.authority().session_recovery;
+        matches!(recovery, SessionRecovery::InactivityBased(_))
     };
     if checks(next) && !checks(&now) {
         sentences.extend(peers_without_health_check(ctx, new));
@@ -108,11 +100,9 @@ fn peers_without_health_check(ctx: &NodeView, router: &Router) -> Option<String>
         let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
         paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))
     };
-    let others = router
-        .adjacencies
-        .iter()
-        .filter(|it| !supports_health_check(&it.peer));
-    let others: BTreeSet<_> = others.map(|it| it.peer.to_string()).collect();
+    let peers_of_router = router.adjacencies.iter().map(|it| &it.peer);
+    let others = peers_of_router.filter(|it| !supports_health_check(it));
+    let others: BTreeSet<_> = others.map(ToString::to_string).collect();
     let next_step = match peers.active_since {
         Some(_) => "See 'tandem show peers', and upgrade those that are up",
         None => "This node is the standby and has no peer status: validate on the active node",
@@ -135,13 +125,10 @@ fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> V
         named.map(|(_, it)| it.sessions).sum()
     };
     let mut sentences = Vec::new();
-    let mut services = changed_names(both.map(|it| it.authority().services.iter()), |it| {
-        it.name.to_string()
-    });
-    services.extend(changed_names(
-        routers.map(|it| it.service_routes.iter()),
-        |it| it.service.to_string(),
-    ));
+    let services = both.map(|it| it.authority().services.iter());
+    let mut services = changed_names(services, |it| it.name.to_string());
+    let lists = routers.map(|it| it.service_routes.iter());
+    services.extend(changed_names(lists, |it| it.service.to_string()));
     let affected = sessions_of(Family::ByService, &services);
     if affected > 0 {
         sentences.push(format!(
@@ -149,9 +136,8 @@ fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> V
             format_names(&services)
         ));
     }
-    let tenants = changed_names(both.map(|it| it.authority().tenants.iter()), |it| {
-        it.name.to_string()
-    });
+    let tenants = both.map(|it| it.authority().tenants.iter());
+    let tenants = changed_names(tenants, |it| it.name.to_string());
     let affected = sessions_of(Family::ByTenant, &tenants);
     if affected > 0 {
         sentences.push(format!(
@@ -172,10 +158,8 @@ fn metric_disk_impact(ctx: &NodeView, old: &Router, new: &Router) -> Option<Stri
             .filter_map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
             .collect();
         let each = router.monitoring.retention.iter().map(|kept| {
-            metrics::estimated_disk_bytes(
-                *kept,
-                router.nodes.len() * tiers.iter().filter(|tier| **tier >= kept.tier).count(),
-            )
+            let series = tiers.iter().filter(|tier| **tier >= kept.tier).count();
+            metrics::estimated_disk_bytes(*kept, router.nodes.len() * series)
         });
         (each.sum::<u64>().div_ceil(1 << 20), tiers.len())
     });
@@ -214,11 +198,8 @@ fn changed_names<T: PartialEq>(
 }
 
 fn format_names(names: &BTreeSet<String>) -> String {
-    let first: Vec<_> = names
-        .iter()
-        .take(MAX_LISTED_NAMES)
-        .map(String::as_str)
-        .collect();
+    let first = names.iter().take(MAX_LISTED_NAMES);
+    let first: Vec<_> = first.map(String::as_str).collect();
     match names.len().saturating_sub(MAX_LISTED_NAMES) {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),

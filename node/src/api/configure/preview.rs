@@ -9,8 +9,8 @@ use ops::ApiError;
 use proto::ops::{ConfigConflict, ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
 use types::Revision;
 
-use super::history::{config_change_row, history_record, parse_record, validated_revision};
-use super::proposal::{MAX_LISTED_CHANGES, apply_edits};
+use super::history::{history_record, parse_record, validated_revision};
+use super::proposal::{MAX_LISTED_CHANGES, apply_edits, listed_changes};
 use crate::process::format::refused;
 use crate::review::review;
 use crate::status::NodeView;
@@ -51,11 +51,7 @@ pub(crate) fn preview_config(
     if let Ok(candidate) = config::parse(&reply.text) {
         let changes = diff(&original, &candidate);
         reply.change_count = changes.len().try_into().unwrap_or(u64::MAX);
-        reply.changes = changes
-            .iter()
-            .take(MAX_LISTED_CHANGES)
-            .map(config_change_row)
-            .collect();
+        reply.changes = listed_changes(&changes);
         reply.json = Some(config::json::write(&candidate).to_string());
     }
     let (valid, mut problems) = config::examine(&fill_placeholders(&reply.text));
@@ -76,13 +72,9 @@ fn parse(text: &str) -> Result<Candidate, ApiError> {
 }
 
 fn problem(problem: &Problem) -> ConfigProblem {
+    let is_error = problem.is_error();
     ConfigProblem {
-        severity: if problem.is_error() {
-            "error"
-        } else {
-            "warning"
-        }
-        .to_owned(),
+        severity: if is_error { "error" } else { "warning" }.to_owned(),
         line: problem.at.map(|at| at.line),
         column: problem.at.map(|at| at.column),
         path: problem.path.clone(),

@@ -7,12 +7,13 @@ use config::Candidate;
 use config::edit::{Change, Edit, conflicts, diff};
 use config::secrets::{HIDDEN, hide, restore};
 use ops::{ApiError, Commit};
-use proto::ops::{CommitConfigReply, ConfigCommit, ConfigConflict};
-use raft_state::{Checksum, ConfirmationState, ControlState};
+use proto::ops::{CommitConfigReply, ConfigChange, ConfigCommit, ConfigConflict};
+use raft_state::{Checksum, ControlState};
 use types::Revision;
 
 use super::history::{
-    check_comment, check_may_confirm, config_change_row, history_record, parse_record,
+    check_comment, check_may_confirm, config_change_row, history_record, is_unconfirmed,
+    parse_record,
 };
 use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
@@ -47,10 +48,8 @@ impl Proposal {
         check_confirm_timeout(&commit, known)?;
         check_may_confirm(known, author, commit.resources.is_some())?;
         check_base(&commit, known)?;
-        let (base, typed) = (
-            commit.base.unwrap_or_else(|| known.revision()),
-            std::mem::take(&mut commit.text),
-        );
+        let base = commit.base.unwrap_or_else(|| known.revision());
+        let typed = std::mem::take(&mut commit.text);
         let sources = [
             !typed.is_empty(),
             !commit.edits.is_empty(),
@@ -153,11 +152,7 @@ impl Proposal {
             outcome: outcome.to_owned(),
             base: self.base.0,
             revision: known.revision().0,
-            changes: changes
-                .iter()
-                .take(MAX_LISTED_CHANGES)
-                .map(config_change_row)
-                .collect(),
+            changes: listed_changes(changes),
             change_count: changes.len().try_into().unwrap_or(u64::MAX),
             ..CommitConfigReply::default()
         }
@@ -170,6 +165,11 @@ impl Proposal {
             .map(|it| it.tree.clone())
             .unwrap_or_default()
     }
+}
+
+pub(super) fn listed_changes(changes: &[Change]) -> Vec<ConfigChange> {
+    let listed = changes.iter().take(MAX_LISTED_CHANGES);
+    listed.map(config_change_row).collect()
 }
 
 fn cached_tree(
@@ -187,10 +187,8 @@ fn cached_tree(
 fn check_base(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
     let needs_base =
         commit.text.contains(HIDDEN) || !commit.edits.is_empty() || commit.confirm_within.is_some();
-    match commit
-        .base
-        .filter(|base| needs_base && *base > known.revision())
-    {
+    let unknown = commit.base.filter(|base| *base > known.revision());
+    match unknown.filter(|_| needs_base) {
         Some(base) => Err(refused(&format!(
             "this node does not know revision {}: try again, or commit on the other node",
             base.0
@@ -200,20 +198,15 @@ fn check_base(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
 }
 
 fn check_confirm_timeout(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
-    if commit
-        .confirm_within
-        .is_some_and(|time| !CONFIRM_TIMEOUT_RANGE.contains(&time))
-    {
+    let Some(timeout) = commit.confirm_within else {
+        return Ok(());
+    };
+    if !CONFIRM_TIMEOUT_RANGE.contains(&timeout) {
         return Err(refused(
             "the confirmation timeout must be between one second and one day",
         ));
     }
-    if commit.confirm_within.is_some()
-        && matches!(
-            known.confirmation_state(),
-            Some(ConfirmationState::Pending { .. } | ConfirmationState::Expired)
-        )
-    {
+    if is_unconfirmed(known) {
         return Err(refused(
             "the running configuration is itself unconfirmed: confirm it or roll it back first",
         ));
@@ -241,11 +234,10 @@ pub(crate) fn apply_edits(mut tree: Candidate, lines: &[String]) -> Result<Strin
 /// The commits after `base` that are still in the history. Their checksums exclude secrets, which could otherwise be
 /// guessed.
 fn commits_since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
-    let later = state
+    state
         .history()
         .iter()
-        .filter(|record| record.revision > base);
-    later
+        .filter(|record| record.revision > base)
         .map(|record| ConfigCommit {
             revision: record.revision.0,
             author: record.author.clone(),

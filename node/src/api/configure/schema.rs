@@ -5,16 +5,16 @@ use proto::ops::{ConfigSchemaReply, SchemaItem};
 
 pub(crate) fn config_schema() -> ConfigSchemaReply {
     ConfigSchemaReply {
-        items: walk().map(|place| item(&place)).collect(),
+        items: walk().map(|entry| item(&entry)).collect(),
         ..ConfigSchemaReply::default()
     }
 }
 
-fn item(place: &SchemaEntry) -> SchemaItem {
-    let (kind, details) = match place.item {
+fn item(entry: &SchemaEntry) -> SchemaItem {
+    let (kind, details) = match entry.item {
         Item::Branch(branch) if branch.keys.is_empty() => ("container", SchemaItem::default()),
         Item::Branch(_) => ("list", SchemaItem::default()),
-        Item::Leaf(leaf) if place.is_key => (
+        Item::Leaf(leaf) if entry.is_key => (
             "key",
             SchemaItem {
                 required: true,
@@ -25,10 +25,10 @@ fn item(place: &SchemaEntry) -> SchemaItem {
         Item::Leaf(leaf) => ("leaf", values(leaf)),
     };
     SchemaItem {
-        name: place.item.name().to_owned(),
-        depth: place.depth.try_into().unwrap_or(u32::MAX),
+        name: entry.item.name().to_owned(),
+        depth: entry.depth.try_into().unwrap_or(u32::MAX),
         kind: kind.to_owned(),
-        help: place.item.help().to_owned(),
+        help: entry.item.help().to_owned(),
         ..details
     }
 }

@@ -20,13 +20,9 @@ where
     T: TryFrom<u32> + PartialOrd + Display,
 {
     let value = value.map_or(Some(default), |it| T::try_from(it).ok());
-    value.filter(|it| range.contains(it)).ok_or_else(|| {
-        ApiError::refused(format!(
-            "{what} must be from {} to {}",
-            range.start(),
-            range.end()
-        ))
-    })
+    let (min, max) = (range.start(), range.end());
+    let value = value.filter(|it| range.contains(it));
+    value.ok_or_else(|| ApiError::refused(format!("{what} must be from {min} to {max}")))
 }
 
 pub(super) fn unicast(text: &str) -> Result<IpAddr, ApiError> {
@@ -57,11 +53,9 @@ pub(super) fn same_family(
 
 pub(super) fn interface(view: &NodeView, name: &str) -> Result<Giid, ApiError> {
     let topology = view.data_plane.punt().topology();
-    let found = topology
-        .interfaces
-        .iter()
-        .find(|it| it.plan.name.as_str() == name);
-    found.map(|it| it.plan.giid).ok_or_else(|| {
+    let mut plans = topology.interfaces.iter().map(|it| &it.plan);
+    let found = plans.find(|it| it.name.as_str() == name);
+    found.map(|it| it.giid).ok_or_else(|| {
         ApiError::refused(format!(
             "this node has no network-interface '{name}'; see 'tandem show interfaces'"
         ))

@@ -39,18 +39,14 @@ impl Handler<SupportBundleRequest> for Api {
         files.push(file("running.conf", running.map(|it| it.text)));
         for family in Family::ALL {
             let name = format!("stats/{}.json", family.table().path.replace(' ', "-"));
-            files.push(file(
-                &name,
-                serde_json::to_string_pretty(&self.stats(family)),
-            ));
+            let text = serde_json::to_string_pretty(&self.stats(family));
+            files.push(file(&name, text));
         }
         run_blocking(move || {
-            files.extend(PROC_FILES.map(|it| {
-                file(
-                    &format!("proc/{it}"),
-                    std::fs::read_to_string(format!("/proc/{it}")),
-                )
-            }));
+            for name in PROC_FILES {
+                let text = std::fs::read_to_string(format!("/proc/{name}"));
+                files.push(file(&format!("proc/{name}"), text));
+            }
             let unix_s = header.unix_ms / 1000;
             let name = format!("tandem-support-{}-{}-{unix_s}", header.router, header.node);
             let data = pack(&name, unix_s, &files)

@@ -32,11 +32,9 @@ impl CaptureSlot {
         view: &NodeView,
         request: StartCaptureRequest,
     ) -> Result<CaptureReply, ApiError> {
+        let giid = request.interface.map(|it| interface(view, &it));
         let options = CaptureOptions {
-            interface: request
-                .interface
-                .map(|it| interface(view, &it))
-                .transpose()?,
+            interface: giid.transpose()?,
             only_dropped: request.dropped,
             snap_length: number(
                 "the snap length",
@@ -65,10 +63,8 @@ impl CaptureSlot {
             return Err(ApiError::refused(CaptureError::Busy));
         }
         let id = view.unix_string(view.clock.now());
-        *slot = Some((
-            id.clone(),
-            Capture::start(&view.data_plane, options).map_err(ApiError::refused)?,
-        ));
+        let capture = Capture::start(&view.data_plane, options).map_err(ApiError::refused)?;
+        *slot = Some((id.clone(), capture));
         Ok(CaptureReply {
             id,
             ..CaptureReply::default()

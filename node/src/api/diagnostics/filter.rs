@@ -20,10 +20,8 @@ pub(super) async fn compile(expression: &str) -> Result<Filter, ApiError> {
             "the filter is longer than {MAX_BYTES} bytes"
         )));
     }
-    if expression
-        .split(|it: char| !it.is_ascii_alphanumeric())
-        .any(|word| word == "vlan")
-    {
+    let mut words = expression.split(|it: char| !it.is_ascii_alphanumeric());
+    if words.any(|word| word == "vlan") {
         return Err(ApiError::refused(
             "filters see untagged frames: select a VLAN by its network-interface",
         ));

@@ -10,7 +10,7 @@ use proto::ops::{
     EchoResult, PingReply, PingRequest, ServicePingRequest, TraceReply, TraceRequest,
 };
 use session::Ingress;
-use types::{Hop, Name};
+use types::{Hop, InterfaceAddress, Name};
 use wire::build::PingOptions;
 use wire::icmp::ErrorKind;
 
@@ -37,12 +37,8 @@ impl Series {
         dont_fragment: bool,
     ) -> Result<Self, ApiError> {
         let count: u32 = number("the count", count, 4, 1..=100)?;
-        let interval = Duration::from_millis(number(
-            "the interval in milliseconds",
-            interval_ms,
-            1000,
-            10..=10_000,
-        )?);
+        let what = "the interval in milliseconds";
+        let interval = Duration::from_millis(number(what, interval_ms, 1000, 10..=10_000)?);
         if interval * (count - 1) > MAX_SPAN {
             return Err(ApiError::refused(format!(
                 "all requests must start within {MAX_SPAN:?}: lower the count or the interval"
@@ -71,33 +67,23 @@ impl Series {
 }
 
 pub(super) fn timeout(timeout_ms: Option<u32>, default_ms: u64) -> Result<Duration, ApiError> {
-    number(
-        "the timeout in milliseconds",
-        timeout_ms,
-        default_ms,
-        1..=10_000,
-    )
-    .map(Duration::from_millis)
+    let what = "the timeout in milliseconds";
+    number(what, timeout_ms, default_ms, 1..=10_000).map(Duration::from_millis)
 }
 
 pub(super) async fn from_router(
     view: &NodeView,
     request: PingRequest,
 ) -> Result<PingReply, ApiError> {
-    let series = Series::new(
-        [
-            request.count,
-            request.size,
-            request.timeout_ms,
-            request.interval_ms,
-        ],
-        request.dont_fragment,
-    )?;
-    let (path, hop) = route(
-        view,
-        &request.destination,
-        [request.source, request.interface, request.gateway],
-    )?;
+    let numbers = [
+        request.count,
+        request.size,
+        request.timeout_ms,
+        request.interval_ms,
+    ];
+    let series = Series::new(numbers, request.dont_fragment)?;
+    let overrides = [request.source, request.interface, request.gateway];
+    let (path, hop) = route(view, &request.destination, overrides)?;
     let probes = series.run(view, path).await?;
     Ok(PingReply {
         interface: view.interface_name(hop.interface),
@@ -110,15 +96,13 @@ pub(super) async fn from_host(
     view: &NodeView,
     request: ServicePingRequest,
 ) -> Result<PingReply, ApiError> {
-    let series = Series::new(
-        [
-            request.count,
-            request.size,
-            request.timeout_ms,
-            request.interval_ms,
-        ],
-        request.dont_fragment,
-    )?;
+    let numbers = [
+        request.count,
+        request.size,
+        request.timeout_ms,
+        request.interval_ms,
+    ];
+    let series = Series::new(numbers, request.dont_fragment)?;
     let destination = unicast(&request.destination)?;
     let source = same_family(request.source.as_deref(), destination)?;
     let source = match (source, &request.tenant) {
@@ -138,10 +122,8 @@ pub(super) async fn from_host(
         let error = forwarding::PingError::NotAHost(destination);
         return Err(ApiError::refused(error));
     }
-    if let Some(tenant) = request
-        .tenant
-        .filter(|it| Some(it) != decision.tenant.as_ref())
-    {
+    let actual = decision.tenant.as_ref();
+    if let Some(tenant) = request.tenant.filter(|it| Some(it) != actual) {
         return Err(ApiError::refused(format!(
             "{source} does not belong to tenant {tenant}; see 'tandem trace'"
         )));
@@ -180,6 +162,7 @@ fn check_active(view: &NodeView, decision: &TraceReply) -> Result<(), ApiError> 
 /// An address of `tenant` in a connected subnet. No host needs to have it, because the router takes the replies.
 fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAddr, ApiError> {
     let topology = view.data_plane.punt().topology();
+    let policy = &topology.plan.policy;
     for plan in topology.interfaces.iter().map(|it| &it.plan) {
         let ingress = Ingress {
             interface: plan.giid,
@@ -190,21 +173,11 @@ fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAdd
                 && *address != destination
                 && !matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
                 && topology.own_address(*address).is_none()
-                && topology
-                    .plan
-                    .policy
-                    .tenant(&ingress, *address)
-                    .map(Name::as_str)
-                    == Some(tenant)
+                && policy.tenant(&ingress, *address).map(Name::as_str) == Some(tenant)
         };
-        let subnets = plan
-            .addresses
-            .iter()
-            .filter_map(types::InterfaceAddress::subnet);
-        if let Some(source) = subnets
-            .flat_map(|it| it.hosts().rev().take(SOURCE_CANDIDATES))
-            .find(fits)
-        {
+        let subnets = plan.addresses.iter().filter_map(InterfaceAddress::subnet);
+        let mut hosts = subnets.flat_map(|it| it.hosts().rev().take(SOURCE_CANDIDATES));
+        if let Some(source) = hosts.find(fits) {
             return Ok(source);
         }
     }
@@ -225,29 +198,22 @@ pub(super) fn route(
         same_family(gateway.as_deref(), destination)?,
     );
     let source = same_family(source.as_deref(), destination)?;
-    let (source, hop) = view
-        .data_plane
-        .ping()
-        .route(destination, source, via)
-        .map_err(ApiError::refused)?;
-    Ok((
-        EchoPath {
-            source,
-            destination,
-            origin: EchoOrigin::Router(hop),
-        },
-        hop,
-    ))
+    let route = view.data_plane.ping().route(destination, source, via);
+    let (source, hop) = route.map_err(ApiError::refused)?;
+    let path = EchoPath {
+        source,
+        destination,
+        origin: EchoOrigin::Router(hop),
+    };
+    Ok((path, hop))
 }
 
 fn reply(source: IpAddr, destination: IpAddr, probes: Vec<EchoResult>) -> PingReply {
+    let replies = probes.iter().map(|it| u32::from(it.outcome == "reply"));
     PingReply {
         source: source.to_string(),
         destination: destination.to_string(),
-        received: probes
-            .iter()
-            .map(|it| u32::from(it.outcome == "reply"))
-            .sum(),
+        received: replies.sum(),
         probes,
         ..PingReply::default()
     }
@@ -263,13 +229,8 @@ pub(super) async fn echo(
         outcome: outcome.to_owned(),
         ..EchoResult::default()
     };
-    let (response, rtt) = match view
-        .data_plane
-        .ping()
-        .echo(path, options, timeout)
-        .await
-        .map_err(ApiError::refused)?
-    {
+    let outcome = view.data_plane.ping().echo(path, options, timeout).await;
+    let (response, rtt) = match outcome.map_err(ApiError::refused)? {
         EchoOutcome::Response(response, rtt) => (response, rtt),
         EchoOutcome::Timeout => return Ok(unanswered("timeout")),
         EchoOutcome::NeighborUnreachable => return Ok(unanswered("neighbor-unreachable")),

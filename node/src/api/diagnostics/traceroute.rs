@@ -23,11 +23,8 @@ pub(super) async fn run(
 ) -> Result<TracerouteReply, ApiError> {
     let max_hops: u8 = number("the hop limit", request.max_hops, 30, 1..=64)?;
     let timeout = timeout(request.timeout_ms, 3000)?;
-    let (path, next) = route(
-        view,
-        &request.destination,
-        [request.source, request.interface, request.gateway],
-    )?;
+    let overrides = [request.source, request.interface, request.gateway];
+    let (path, next) = route(view, &request.destination, overrides)?;
     let has_ended = &AtomicBool::new(false);
     let probe = |ttl: u8| async move {
         tokio::time::sleep(HOP_INTERVAL * u32::from(ttl - 1)).await;
@@ -57,15 +54,14 @@ pub(super) async fn run(
             break;
         }
     }
+    let mut probes = hops.iter().flat_map(|it| &it.probes);
+    let reached = probes.any(|it| it.outcome == "reply");
     Ok(TracerouteReply {
         source: path.source.to_string(),
         destination: path.destination.to_string(),
         interface: view.interface_name(next.interface),
         next_hop: next.neighbor.to_string(),
-        reached: hops
-            .iter()
-            .flat_map(|it| &it.probes)
-            .any(|it| it.outcome == "reply"),
+        reached,
         hops,
         ..TracerouteReply::default()
     })

@@ -17,10 +17,8 @@ impl Handler<AcknowledgeAlarmsRequest> for Api {
         let AcknowledgeAlarmsRequest { ids, comment } = request;
         check_comment(&comment)?;
         let all = all_alarms(&self.view);
-        let meant = ids
-            .iter()
-            .map(|id| find(&all, id))
-            .collect::<Result<Vec<_>, _>>()?;
+        let meant: Result<Vec<_>, _> = ids.iter().map(|id| find(&all, id)).collect();
+        let meant = meant?;
         let mut reply = AcknowledgeAlarmsReply::default();
         for (key, alarm) in all.iter().filter(|it| meant.contains(it)) {
             let fact = EntryPayload::Acknowledged {

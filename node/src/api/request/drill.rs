@@ -13,7 +13,7 @@ use super::switchover::{
     check_peer_keeps_role, group_names, lock_role_change, plan_switchover, selected_groups,
 };
 use crate::api::Api;
-use crate::process::format::micros;
+use crate::process::format::{micros, millis};
 use crate::redundancy::drill::{self, Scenario};
 use crate::roles::switchover::Role;
 use crate::status::NodeView;
@@ -58,19 +58,17 @@ impl Handler<DrillRequest> for Api {
         let metrics = ended.await.map_err(|_| stopped())?;
         let metrics = metrics.map_err(|error| ApiError::refused(&error))?;
         await_role_status(&self.view).await;
+        // This drill may have resolved a warning about earlier drills, so omit that check.
+        let mut checks = switchover.checks;
+        checks.retain(|it| it.name != Check::Drill.as_str());
         Ok(DrillReply {
             to: self.view.site.name(switchover.to),
             taken_after_us: micros(metrics.taken_after.unwrap_or_default()),
             returned_after_us: micros(metrics.returned_after),
-            away_ms: crate::process::format::millis(metrics.peer_active_for),
+            away_ms: millis(metrics.peer_active_for),
             sessions_before,
             sessions_after: self.view.data_plane.status().counts().sessions,
-            // This drill may have resolved a warning about earlier drills, so omit that check.
-            checks: switchover
-                .checks
-                .into_iter()
-                .filter(|it| it.name != Check::Drill.as_str())
-                .collect(),
+            checks,
             played_dead: scenario == Scenario::NodeFailure,
             lost_link: match scenario {
                 Scenario::LinkFailure(interface) => Some(self.view.interface_name(interface)),
@@ -114,12 +112,9 @@ fn drill_scenario(
         DrillKind::NodeFailure => Ok(Scenario::NodeFailure),
         DrillKind::LinkFailure(named) => {
             let mut interfaces = status.interfaces();
-            let is_meant = |giid| {
-                named
-                    .as_ref()
-                    .is_none_or(|name| *name == ctx.interface_name(giid))
-            };
-            let found = interfaces.find(|giid| is_meant(*giid));
+            let named = named.as_ref();
+            let found =
+                interfaces.find(|it| named.is_none_or(|name| *name == ctx.interface_name(*it)));
             found.map(Scenario::LinkFailure).ok_or_else(|| {
                 ApiError::refused(format!(
                     "redundancy-group {} has no such interface; it has {}",

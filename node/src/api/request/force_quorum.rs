@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ha::quorum_policy::QuorumDecision;
 use ha::verdict::Quorum;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{LineageReply, SurviveClusterRequest, ThawClusterRequest};
@@ -125,10 +126,10 @@ fn check_recovery(ctx: &NodeView, request: QuorumRecovery) -> Result<ForcedQuoru
                  --force'"
         ))),
         (QuorumRecovery::Unfreeze, None) => match &view.verdict {
-            ha::quorum_policy::QuorumDecision::Frozen => Ok(ForcedQuorumReason::Unfreeze),
-            other @ (ha::quorum_policy::QuorumDecision::HasQuorum
-            | ha::quorum_policy::QuorumDecision::Waiting(_)
-            | ha::quorum_policy::QuorumDecision::Forcing) => Err(ApiError::refused(format!(
+            QuorumDecision::Frozen => Ok(ForcedQuorumReason::Unfreeze),
+            other @ (QuorumDecision::HasQuorum
+            | QuorumDecision::Waiting(_)
+            | QuorumDecision::Forcing) => Err(ApiError::refused(format!(
                 "this node is not frozen: it is {other}. If the other node is down, run 'tandem request cluster \
                      force-quorum'"
             ))),
@@ -164,8 +165,8 @@ fn commits_at_risk(ctx: &NodeView) -> Option<String> {
         )
     });
     let behind = ctx.cluster.control.member_with_newer_log();
-    let behind = behind.map(|knowing| {
-        let lacks = describe_missing_entries(ctx, knowing);
+    let behind = behind.map(|ahead_member| {
+        let lacks = describe_missing_entries(ctx, ahead_member);
         format!("{lacks}: the missing configuration would become a candidate")
     });
     majority.or(behind)

@@ -10,7 +10,7 @@ use types::{Instant, SwitchoverReason};
 
 use super::switchover::{Switchover, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
-use crate::api::error::api_error;
+use crate::api::error::{api_error, needs_force};
 use crate::roles::switchover::{SwitchoverError, successor};
 use crate::status::NodeView;
 
@@ -52,16 +52,13 @@ impl Handler<MaintenanceRequest> for Api {
         tracing::info!(by, why, time, "maintenance started");
         let now = self.view.clock.unix_millis();
         let started = self.view.clock.now();
-        commit_maintenance(
-            self,
-            Some(Maintenance {
-                started_unix_ms: now,
-                until_unix_ms: now + time,
-                by,
-                why,
-            }),
-        )
-        .await?;
+        let window = Maintenance {
+            started_unix_ms: now,
+            until_unix_ms: now + time,
+            by,
+            why,
+        };
+        commit_maintenance(self, Some(window)).await?;
         let mut reply = MaintenanceReply {
             until_unix_ms: Some(now + time),
             ..MaintenanceReply::default()
@@ -94,9 +91,7 @@ async fn await_another_router(ctx: &Api, started: Instant, force: bool) -> Resul
     await_maintenance_status(&ctx.view, false).await;
     let reason = "this router has no second node, and no other router has taken over: check that another VRRP router \
      is running and healthy";
-    Err(ApiError::NeedsForce {
-        reason: reason.to_owned(),
-    })
+    Err(needs_force(reason))
 }
 
 /// Waits briefly until the maintenance state in `show ha` equals `in_maintenance`.
@@ -148,28 +143,18 @@ fn plan_switchovers(
     if !force {
         check_peer_not_in_maintenance(&ctx.view)?;
     }
-    let guard = ctx
-        .view
-        .roles
-        .is_active()
-        .then(|| lock_role_change(ctx))
-        .transpose()?;
+    let roles = &ctx.view.roles;
+    let guard = roles.is_active().then(|| lock_role_change(ctx));
+    let guard = guard.transpose()?;
     let mut switchovers = Vec::new();
     // Without a peer, another VRRP router preempts when it receives the lower priority.
     let has_peer = ctx.view.site.peer().is_some();
-    for role in ctx
-        .view
-        .roles
-        .iter()
-        .filter(|role| role.is_active() && has_peer)
-    {
+    for role in roles.iter().filter(|role| role.is_active() && has_peer) {
         match plan_switchover(&ctx.view, role, force) {
             Ok(switchover) => switchovers.push(switchover),
             // With `force`, the role stays here until the peer can take it.
             Err(ApiError::Refused { .. }) if force => {}
-            Err(ApiError::Refused { reason }) => {
-                return Err(ApiError::NeedsForce { reason });
-            }
+            Err(ApiError::Refused { reason }) => return Err(ApiError::NeedsForce { reason }),
             Err(other) => return Err(other),
         }
     }
@@ -180,30 +165,18 @@ fn plan_switchovers(
 pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
     let state = ctx.cluster.control.state();
     let now = ctx.site.maintenance_clock.now(&state, ctx.clock);
-    let peer = ctx.site.peer();
-    let window = peer.and_then(|peer| {
-        Some((
-            state.maintenance_windows().active_for(peer.id, now)?,
-            peer.name,
-        ))
-    });
-    let Some((window, name)) = window else {
-        return Ok(());
-    };
-    let reason = format!("node {name} is in maintenance, by {}", window.by);
-    Err(ApiError::NeedsForce { reason })
+    if let Some(peer) = ctx.site.peer()
+        && let Some(window) = state.maintenance_windows().active_for(peer.id, now)
+    {
+        let reason = format!("node {} is in maintenance, by {}", peer.name, window.by);
+        return Err(ApiError::NeedsForce { reason });
+    }
+    Ok(())
 }
 
 async fn commit_maintenance(ctx: &Api, window: Option<Maintenance>) -> Result<(), ApiError> {
-    let node = ctx.view.site.id;
+    let (node, begins) = (ctx.view.site.id, window.is_some());
     let proposal = ControlCommand::SetMaintenance { node, window };
-    let begins = matches!(
-        &proposal,
-        ControlCommand::SetMaintenance {
-            window: Some(_),
-            ..
-        }
-    );
     let proposal = ctx.view.cluster.control.propose(proposal).await;
     proposal.map_err(|error| api_error(&error))?;
     // Wait until the local state has the change, so that the next query shows it.

@@ -2,12 +2,15 @@
 
 use std::net::IpAddr;
 
+use frr::Reset;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{ClearBgpReply, ClearBgpRequest, RestartRoutingReply, RestartRoutingRequest};
 
 use crate::api::Api;
 use crate::process::format::refused;
 use crate::routing::RoutingCommand;
+
+const RUNS_ELSEWHERE: &str = "the routing stack runs on the active node: run the command there";
 
 impl Handler<RestartRoutingRequest> for Api {
     async fn handle(
@@ -19,14 +22,10 @@ impl Handler<RestartRoutingRequest> for Api {
         if view.intent.protocols.is_none() {
             return Err(refused("the configuration has no routing protocol"));
         } else if view.stack.is_none() {
-            return Err(refused(
-                "the routing stack runs on the active node: run the command there",
-            ));
+            return Err(refused(RUNS_ELSEWHERE));
         }
-        tracing::info!(
-            by = call.caller.to_string(),
-            "restarting the routing stack on request"
-        );
+        let by = call.caller.to_string();
+        tracing::info!(by, "restarting the routing stack on request");
         let _one_waits_already = self.routing_requests.offer(RoutingCommand::Restart);
         Ok(RestartRoutingReply {
             held: view.learnt.len() as u64,
@@ -49,22 +48,12 @@ impl Handler<ClearBgpRequest> for Api {
         let neighbor =
             neighbor.map_err(|_| ApiError::invalid("neighbor must be an IP address or 'all'"))?;
         let view = self.view.routing.cloned();
-        if view
-            .intent
-            .protocols
-            .as_ref()
-            .is_none_or(|it| it.bgp.is_none())
-        {
+        let protocols = view.intent.protocols.as_ref();
+        if protocols.is_none_or(|it| it.bgp.is_none()) {
             return Err(refused("BGP is not configured"));
         }
-        let stack = view.stack.ok_or_else(|| {
-            refused("the routing stack runs on the active node: run the command there")
-        })?;
-        let reset = if soft {
-            frr::Reset::Soft
-        } else {
-            frr::Reset::Hard
-        };
+        let stack = view.stack.ok_or_else(|| refused(RUNS_ELSEWHERE))?;
+        let reset = if soft { Reset::Soft } else { Reset::Hard };
         let mut neighbors = Vec::new();
         for session in &stack.status.observation.sessions {
             if neighbor.is_none_or(|it| it == session.neighbor)
@@ -73,7 +62,7 @@ impl Handler<ClearBgpRequest> for Api {
                 tracing::info!(by, neighbor = %session.neighbor, soft, "clearing a BGP session on request");
                 frr::clear_bgp(&stack.home, session.neighbor, reset)
                     .await
-                    .map_err(|error| refused(&error.to_string()))?;
+                    .map_err(ApiError::refused)?;
                 neighbors.push(session.neighbor.to_string());
             }
         }

@@ -8,6 +8,7 @@ use proto::ops::{DeleteSessionsReply, DeleteSessionsRequest};
 use types::SessionId;
 
 use crate::api::Api;
+use crate::api::error::needs_force;
 use crate::peer::rpc::Request;
 use crate::status::NodeView;
 
@@ -28,9 +29,7 @@ impl Handler<DeleteSessionsRequest> for Api {
         if request == DeleteSessionsRequest::default() {
             let reason =
                 "without a filter, this deletes every session (the API confirms that with 'all')";
-            return Err(ApiError::NeedsForce {
-                reason: reason.to_owned(),
-            });
+            return Err(needs_force(reason));
         }
         let filter = SessionFilter::try_from(request).map_err(ApiError::invalid)?;
         let view = &self.view;
@@ -38,12 +37,8 @@ impl Handler<DeleteSessionsRequest> for Api {
         let (mut reply, mut deadline) =
             (DeleteSessionsReply::default(), view.clock.now() + TIMEOUT);
         while !pending.is_empty() && reply.warning.is_none() {
-            let local = view
-                .data_plane
-                .flows()
-                .delete(&pending)
-                .await
-                .map_err(stopped)?;
+            let local = view.data_plane.flows().delete(&pending).await;
+            let local = local.map_err(stopped)?;
             reply.deleted += local.deleted;
             let mut left = local.replicas;
             left.extend(delete_on_peer(self, &pending, &mut reply).await);
@@ -75,14 +70,11 @@ async fn matching_sessions(
     // Sessions can outlive their service's name, so only an empty result is checked.
     if pending.is_empty()
         && let Some(name) = &filter.service
-        && view
-            .valid()
-            .authority()
-            .services
-            .iter()
-            .all(|it| it.name != *name)
     {
-        return Err(ApiError::refused(format!("there is no service '{name}'")));
+        let valid = view.valid();
+        if valid.authority().services.iter().all(|it| it.name != *name) {
+            return Err(ApiError::refused(format!("there is no service '{name}'")));
+        }
     }
     Ok(pending)
 }
@@ -102,11 +94,9 @@ async fn delete_on_peer(
         return left;
     }
     for batch in sessions.chunks(BATCH) {
-        match ctx
-            .peer
-            .call::<(u64, Vec<SessionId>)>(Request::DeleteSessions(batch.to_vec()), TIMEOUT)
-            .await
-        {
+        let request = Request::DeleteSessions(batch.to_vec());
+        let answer = ctx.peer.call::<(u64, Vec<SessionId>)>(request, TIMEOUT);
+        match answer.await {
             Ok((deleted, replicas)) => {
                 reply.deleted += deleted;
                 left.extend(replicas);

@@ -12,6 +12,7 @@ use types::{Instant, NodeId, PeerState, SwitchoverReason};
 
 use super::maintenance::check_peer_not_in_maintenance;
 use crate::api::Api;
+use crate::api::error::needs_force;
 use crate::redundancy::placement::{local_priority, peer_priority};
 use crate::roles::switchover::{
     Role, SwitchoverError, SwitchoverOutcome, failover_target, makes_switchover_unsafe,
@@ -62,13 +63,8 @@ impl Handler<SwitchoverRequest> for Api {
             reply.to = self.view.site.name(switchover.to);
             if !request.dry_run {
                 tracing::info!(by, to = reply.to, group = %switchover.role.name, "switchover requested");
-                let taken = hand_over(
-                    self,
-                    &switchover,
-                    self.view.clock.now(),
-                    SwitchoverReason::Order,
-                )
-                .await;
+                let now = self.view.clock.now();
+                let taken = hand_over(self, &switchover, now, SwitchoverReason::Order).await;
                 let taken = taken.map_err(|error| partial_failure(error, &reply.groups))?;
                 reply.taken_after_us = reply.taken_after_us.max(Some(taken));
             }
@@ -145,15 +141,14 @@ pub(crate) async fn hand_over(
     cause: SwitchoverReason,
 ) -> Result<u64, ApiError> {
     let to = ctx.view.site.name(switchover.to);
-    let outcome = switchover
-        .role
-        .hand_over_since(started, cause, SWITCHOVER_TIMEOUT)
-        .await;
+    let role = &switchover.role;
+    let outcome = role.hand_over_since(started, cause, SWITCHOVER_TIMEOUT);
+    let outcome = outcome.await;
     if matches!(outcome, SwitchoverOutcome::Taken(_)) {
         await_role_status(&ctx.view).await;
     }
     match outcome {
-        SwitchoverOutcome::Taken(handover) if !switchover.role.is_active() => {
+        SwitchoverOutcome::Taken(handover) if !role.is_active() => {
             Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
         }
         SwitchoverOutcome::Taken(_) | SwitchoverOutcome::Returned => {
@@ -172,9 +167,7 @@ pub(crate) async fn hand_over(
 }
 
 fn describe_obstacle(ctx: &NodeView, obstacle: SwitchoverError, status: &GroupStatus) -> String {
-    let is_active_there = status
-        .peer
-        .is_some_and(|peer| peer.state == PeerState::Active);
+    let is_active_there = status.peer.is_some_and(|it| it.state == PeerState::Active);
     let peer = ctx.site.peer().map(|peer| peer.name);
     match (obstacle, peer) {
         (SwitchoverError::NotActive, Some(peer)) if is_active_there && ctx.roles.is_active() => {
@@ -211,10 +204,8 @@ fn partial_failure(error: ApiError, moved: &[String]) -> ApiError {
     if moved.is_empty() {
         return error;
     }
-    let reason = format!(
-        "{} has moved, and the next group has not: {error}",
-        moved.join(" and ")
-    );
+    let moved = moved.join(" and ");
+    let reason = format!("{moved} has moved, and the next group has not: {error}");
     ApiError::OutcomeUnknown { reason }
 }
 
@@ -227,23 +218,17 @@ pub(crate) fn check_peer_keeps_role(status: &GroupStatus) -> Result<(), ApiError
     if local.links_down < peer.links_down {
         let reason = "the other node lacks a link that this one has: see 'tandem show interfaces' there. With --force, the \
          role stays there";
-        return Err(ApiError::NeedsForce {
-            reason: reason.to_owned(),
-        });
+        return Err(needs_force(reason));
     }
     if local.reaches_more_than(peer) {
         let reason = "the other node does not reach tracked neighbours or lacks a service, and would give the role back: see \
          'tandem show ha'. With --force, the role stays there";
-        return Err(ApiError::NeedsForce {
-            reason: reason.to_owned(),
-        });
+        return Err(needs_force(reason));
     }
     if status.preempt && status.effective_priority > peer.priority {
         let reason = "this node would take the role back after a moment: it has the higher priority, and 'preempt' is on \
                       in the configuration";
-        return Err(ApiError::NeedsForce {
-            reason: reason.to_owned(),
-        });
+        return Err(needs_force(reason));
     }
     Ok(())
 }

@@ -10,9 +10,7 @@ use types::Instant;
 
 use super::RunningConfig;
 
-/// File name of the configuration copy in the data directory.
 pub(crate) const FILE_NAME: &str = "running.conf";
-/// Delay before retrying a failed write.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The actor that keeps a file equal to the output of `render` for the running configuration.
@@ -26,7 +24,6 @@ pub(crate) struct FileWriter<R> {
     pub(crate) retry_at: Option<Instant>,
 }
 
-/// Creates the actor that writes the copy.
 pub(crate) fn writer(
     data_directory: &Path,
     running: watch::Receiver<RunningConfig>,

@@ -14,7 +14,6 @@ pub(crate) struct HostUsage {
 }
 
 impl HostUsage {
-    /// Reads `/proc` and returns the next sample.
     pub(super) fn sample(self) -> Self {
         let files = ["stat", "meminfo", "self/status"];
         let [stat, memory, status] =
@@ -49,13 +48,9 @@ impl HostUsage {
 
 /// The numbers that follow `name` in the first line that starts with it.
 pub(crate) fn numbers(text: &str, name: &str) -> Vec<f64> {
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name))
-        .unwrap_or_default();
-    line.split_whitespace()
-        .map_while(|word| word.parse().ok())
-        .collect()
+    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let words = line.unwrap_or_default().split_whitespace();
+    words.map_while(|word| word.parse().ok()).collect()
 }
 
 #[cfg(test)]

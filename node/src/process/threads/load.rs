@@ -18,18 +18,14 @@ pub(crate) struct Load {
 impl Load {
     /// When the next alarm window expires.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        [self.average_alarm, self.busiest_alarm]
-            .iter()
-            .filter_map(Hysteresis::ends_at)
-            .min()
+        let alarms = [self.average_alarm, self.busiest_alarm];
+        alarms.iter().filter_map(Hysteresis::ends_at).min()
     }
 
     /// Updates the utilization and both alarm windows from `stats`.
     pub(super) fn update(&mut self, stats: &ThreadStats, limits: &Monitoring, now: Instant) {
-        let processors = stats
-            .threads
-            .iter()
-            .filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
+        let threads = stats.threads.iter();
+        let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
         let busy: Vec<_> = processors.map(|(_, thread)| thread.utilization()).collect();
         let Ok(count @ 1..) = u32::try_from(busy.len()) else {
             return;
@@ -39,11 +35,9 @@ impl Load {
         self.average_alarm
             .measure(self.average, limits.session_processing, now);
         // With a single processor, the alarm on the average already covers it.
-        self.busiest_alarm.measure(
-            if count > 1 { self.busiest } else { 0.0 },
-            limits.busiest_thread,
-            now,
-        );
+        let busiest = if count > 1 { self.busiest } else { 0.0 };
+        self.busiest_alarm
+            .measure(busiest, limits.busiest_thread, now);
     }
 }
 

@@ -24,10 +24,8 @@ impl Peak {
         while self.0.len() > HOURS {
             self.0.pop_front();
         }
-        self.0
-            .iter()
-            .map(|(_, highest)| *highest)
-            .fold(0.0, f64::max)
+        let maxima = self.0.iter().map(|(_, highest)| *highest);
+        maxima.fold(0.0, f64::max)
     }
 }
 

@@ -16,7 +16,6 @@ const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The event that a drill simulates.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Scenario {
-    /// A planned switchover.
     Switchover,
     /// A simulated node failure: this node stops sending heartbeats and advertisements.
     NodeFailure,
@@ -81,10 +80,8 @@ async fn simulate_node_failure(
     to: &str,
 ) -> Result<SwitchoverOutcome, DrillError> {
     let silence = role.redundancy.status().interval * SIMULATED_FAILURE_INTERVALS;
-    match role
-        .simulate_node_failure(started_at, silence + DETECTION_TOLERANCE)
-        .await
-    {
+    let timeout = silence + DETECTION_TOLERANCE;
+    match role.simulate_node_failure(started_at, timeout).await {
         (SwitchoverOutcome::Pending, Duration::ZERO) => Err(DrillError::Interrupted(format!(
             "node {to} receives no heartbeats from this node on the HA links, or has lost a link just now. See \
              'tandem show ha links' on both nodes"
@@ -100,11 +97,6 @@ async fn simulate_node_failure(
              'tandem show vrrp' there: it may receive advertisements from another active router. Forwarding \
              continued"
         ))),
-        (
-            ended @ (SwitchoverOutcome::Taken(_)
-            | SwitchoverOutcome::Returned
-            | SwitchoverOutcome::ShuttingDown),
-            _,
-        ) => Ok(ended),
+        (ended, _) => Ok(ended),
     }
 }

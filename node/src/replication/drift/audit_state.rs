@@ -7,10 +7,8 @@ use ha::drift::{DriftMonitor, Suspect};
 use ha::lag::LagMeter;
 use types::Instant;
 
-/// The time window in which refused changes count as recent.
 const REFUSAL_WINDOW: Duration = Duration::from_mins(1);
 
-/// State that the auditor keeps between audits.
 #[derive(Debug, Default)]
 pub(crate) struct AuditState {
     pub(super) own: DriftMonitor,

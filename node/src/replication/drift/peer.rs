@@ -33,18 +33,15 @@ impl Auditor {
         else {
             return false;
         };
-        let equality =
-            audit_state
-                .peers
-                .sample(committed, &report.installed, Precision::InFlight, at);
+        let monitor = &mut audit_state.peers;
+        let equality = monitor.sample(committed, &report.installed, Precision::InFlight, at);
         let known = status.peer.as_ref();
         let before = known.and_then(|peer| peer.state_matches);
         let contradicted_at = known.and_then(|peer| peer.mismatch_at);
         let then = self.cluster.state.checksum_at(report.committed.applied);
         let then = then.filter(|_| self.cluster.state.status().generation == generation);
-        let compared = status
-            .committed
-            .matches(&report.committed, then.map(|sum| sum.0));
+        let checksum = then.map(|sum| sum.0);
+        let compared = status.committed.matches(&report.committed, checksum);
         let is_contradicted = compared == Some(false);
         let same_table = compared.or(before);
         let is_news = is_contradicted && before != same_table;

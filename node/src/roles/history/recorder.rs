@@ -14,9 +14,7 @@ use types::{Epoch, Instant, Name, NodeId};
 use crate::process::format::micros;
 use crate::process::inputs::{InputChanged, Inputs};
 
-/// Delay between attempts to record the active epoch.
 const EPOCH_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Delay between attempts to record the role changes.
 const HISTORY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Commits the records of one redundancy group, and retries while there is no quorum.
@@ -43,11 +41,8 @@ impl Actor for RoleRecorder {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let epoch_retry_at = self.epoch_retry.map(|(_, at)| at);
-        epoch_retry_at
-            .into_iter()
-            .chain(self.history_retry_at)
-            .min()
+        let retries = [self.epoch_retry.map(|(_, at)| at), self.history_retry_at];
+        retries.into_iter().flatten().min()
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
@@ -162,7 +157,6 @@ fn is_complete(takeover: &Failover, now: Instant) -> bool {
     takeover.first_packet.is_some() || now - takeover.decided >= FIRST_PACKET_TIMEOUT
 }
 
-/// Truncates `cause` to the length that a role change record allows.
 fn truncate_cause(cause: &str) -> String {
     let end = cause.floor_char_boundary(RoleChanges::MAX_CAUSE_BYTES);
     cause.get(..end).unwrap_or_default().to_owned()

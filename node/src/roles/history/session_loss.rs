@@ -16,7 +16,6 @@ use crate::roles::switchover::Role;
 /// How long session loss is measured after a takeover. By then a TCP sender has tried five times, and sessions in
 /// flight have been replicated.
 pub(crate) const MEASUREMENT_PERIOD: Duration = Duration::from_secs(10);
-/// Delay between attempts to commit a measurement.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the counters are read on standby, as the baseline for the next takeover.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +43,6 @@ pub(crate) struct LossState {
     unrecorded: Vec<FailoverImpact>,
 }
 
-/// A loss measurement in progress.
 struct Measurement {
     epoch: Epoch,
     clock_ahead_us: Option<i64>,
@@ -108,12 +106,8 @@ impl LossMonitor {
 
     fn finish_measurement(&self, measurement: &Measurement) -> FailoverImpact {
         let (before, now) = (&measurement.counts, self.data_plane.status().counts());
-        let lacking = self
-            .cluster
-            .state
-            .total_digest()
-            .sessions
-            .saturating_sub(now.sessions);
+        let committed = self.cluster.state.total_digest().sessions;
+        let lacking = committed.saturating_sub(now.sessions);
         FailoverImpact {
             group: self.group.name.clone(),
             epoch: measurement.epoch,

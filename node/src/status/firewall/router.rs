@@ -27,10 +27,7 @@ pub(super) fn entries(router: &Router, node: &Node) -> Vec<FirewallEntry> {
         ..to_router("built-in", name, "allow")
     });
     let mut all = Vec::from(exempt);
-    let interfaces = node
-        .device_interfaces
-        .iter()
-        .flat_map(|it| &it.network_interfaces);
+    let interfaces = plan::networks(node);
     let forwarders = interfaces.clone().filter(|it| it.dns_forwarder);
     let forwarders: Vec<_> = forwarders.map(|it| &it.name).collect();
     if !forwarders.is_empty() {
@@ -103,9 +100,7 @@ fn host_service(
         options: vec![last.to_owned()],
         ..row(false, None)
     };
-    let rows = access
-        .rules()
-        .iter()
-        .map(|it| row(it.allow, source_text(it)));
+    let rules = access.rules().iter();
+    let rows = rules.map(|it| row(it.allow, source_text(it)));
     rows.chain([default]).collect()
 }

@@ -32,17 +32,13 @@ pub(super) fn in_order<'a>(
     for service in &authority.services {
         let mut by_length = BTreeMap::<_, Vec<_>>::new();
         for prefix in resolver.prefixes(service) {
-            by_length
-                .entry(prefix.prefix_len())
-                .or_default()
-                .push(prefix);
+            let length = prefix.prefix_len();
+            by_length.entry(length).or_default().push(prefix);
         }
         let mut by_width = BTreeMap::<_, Vec<_>>::new();
         for it in service.transports.iter().flat_map(plan::policy::transports) {
-            by_width
-                .entry(it.ports.len())
-                .or_default()
-                .push(transport_text(&it));
+            let width = it.ports.len();
+            by_width.entry(width).or_default().push(transport_text(&it));
         }
         if by_width.is_empty() {
             by_width.insert(usize::MAX, vec!["any".to_owned()]);

@@ -19,7 +19,6 @@ use crate::process::threads::{TICKS_PER_SECOND, numbers};
 use crate::status::NodeView;
 use crate::status::ha::answer_ha;
 
-/// How often the host metrics are read.
 const HOST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reads the host metrics on a blocking thread, one sample at a time.
@@ -37,10 +36,8 @@ impl HostSampler {
             return;
         }
         self.due_at = view.clock.next_tick(HOST_POLL_INTERVAL);
-        let (mut ports, interfaces) = (
-            std::mem::take(&mut self.ports),
-            view.data_plane.interfaces().list(),
-        );
+        let mut ports = std::mem::take(&mut self.ports);
+        let interfaces = view.data_plane.interfaces().list();
         let disk = disk_measures(view);
         self.reading.spawn_blocking(move || {
             let all = [
@@ -155,11 +152,8 @@ fn memory_measures(meminfo: &str) -> Vec<Measure> {
         let Some((total, free)) = pool else { continue };
         let states = [("used", total - free), ("free", free)];
         all.extend(usage.by_attribute(&[], state, states));
-        all.extend(utilization.by_attribute(
-            &[],
-            state,
-            states.map(|(word, it)| (word, it / total.max(1.0))),
-        ));
+        let shares = states.map(|(name, it)| (name, it / total.max(1.0)));
+        all.extend(utilization.by_attribute(&[], state, shares));
     }
     for (kind, value) in [
         (&kinds::HUGEPAGES_LIMIT, count("HugePages_Total")),
@@ -193,11 +187,8 @@ fn process_measures(now: Instant) -> Vec<Measure> {
         ];
         let switches = switches.map(|(word, count)| (word, u64::try_from(count).unwrap_or(0)));
         all.extend(kinds::PROCESS_TIME.by_attribute(&[], "cpu.mode", modes));
-        all.extend(kinds::CONTEXT_SWITCHES.by_attribute(
-            &[],
-            "process.context_switch.type",
-            switches,
-        ));
+        let attribute = "process.context_switch.type";
+        all.extend(kinds::CONTEXT_SWITCHES.by_attribute(&[], attribute, switches));
     }
     all
 }

@@ -6,7 +6,6 @@ use vrrp::frame::Invalid;
 use vrrp::{LinkStatus, MemberStatus};
 
 use super::{ERROR, INTERFACE};
-use crate::process::format;
 use crate::status::NodeView;
 use crate::telemetry::seconds;
 
@@ -25,17 +24,11 @@ pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measure> {
     all.extend(peer_measures(ctx));
     all.extend(raft_measures(ctx));
     let status = ctx.roles.first_status();
-    all.extend(
-        status
-            .iter()
-            .flat_map(|it| &it.links)
-            .flat_map(ha_link_measures),
-    );
+    let links = status.iter().flat_map(|it| &it.links);
+    all.extend(links.flat_map(ha_link_measures));
     for member in ctx.roles.statuses().iter().flat_map(|it| &it.members) {
-        all.extend(virtual_router_measures(
-            &format::interface(&ctx.data_plane, member.giid),
-            member,
-        ));
+        let interface = ctx.interface_name(member.giid);
+        all.extend(virtual_router_measures(&interface, member));
     }
     all
 }
@@ -46,15 +39,13 @@ fn peer_measures(ctx: &NodeView) -> Vec<Measure> {
         return Vec::new();
     };
     let named = [("tandem.peer.node", peer.name.as_str())];
-    let (here, there) = (
-        Some(&pair.here),
-        pair.peer.as_ref().and_then(|it| it.report.as_ref()),
-    );
+    let here = Some(&pair.here);
+    let there = pair.peer.as_ref().and_then(|it| it.report.as_ref());
     let mut all = Vec::new();
     for (direction, from, to) in [("receive", there, here), ("transmit", here, there)] {
-        let way = [named.as_slice(), &[(DIRECTION, direction)]].concat();
-        all.extend(from.map(|it| kinds::SYNC_LAG.of(&way, it.pending)));
-        all.extend(to.map(|it| kinds::SYNC_DELAY.of(&way, it.lag.as_secs_f64())));
+        let labels = [named.as_slice(), &[(DIRECTION, direction)]].concat();
+        all.extend(from.map(|it| kinds::SYNC_LAG.of(&labels, it.pending)));
+        all.extend(to.map(|it| kinds::SYNC_DELAY.of(&labels, it.lag.as_secs_f64())));
     }
     let ahead_us = ctx.roles.first_status().and_then(|it| it.clock_ahead_us());
     all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.of(&named, seconds(us))));
@@ -70,10 +61,8 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measure> {
         (state.status(), state.stats()),
     ] {
         let leads = status.leader == Some(ctx.site.id);
-        let (name, role) = (
-            status.group.to_string(),
-            if leads { "leader" } else { "follower" },
-        );
+        let name = status.group.to_string();
+        let role = if leads { "leader" } else { "follower" };
         let group = [("group", name.as_str())];
         let outcomes = [
             ("success", stats.proposals),
@@ -87,10 +76,8 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measure> {
 }
 
 fn ha_link_measures(link: &LinkStatus) -> Vec<Measure> {
-    let (named, bytes) = (
-        [("link", link.name.as_str())],
-        forwarding::byte_counts_by_address(link.local.ip()),
-    );
+    let named = [("link", link.name.as_str())];
+    let bytes = forwarding::byte_counts_by_address(link.local.ip());
     let mut all = bytes
         .map(|it| kinds::LINK_IO.by_direction(&named, it))
         .unwrap_or_default();
@@ -99,10 +86,8 @@ fn ha_link_measures(link: &LinkStatus) -> Vec<Measure> {
 }
 
 fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measure> {
-    let (family, vrid) = (
-        it.family.to_string().to_lowercase(),
-        it.vrid.get().to_string(),
-    );
+    let family = it.family.to_string().to_lowercase();
+    let vrid = it.vrid.get().to_string();
     let router = &[
         (INTERFACE, interface),
         ("network.type", &family),
@@ -125,8 +110,8 @@ fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measure> {
     let suppressed = [("rate_limit", garp.over_rate), ("conflict", garp.too_soon)];
     let steps = it.state_changes.iter().map(|(step, count)| {
         let [from, to] = [step.from, step.to].map(|state| state.to_string().to_lowercase());
-        let way = [("from", from.as_str()), ("to", &to), ("cause", step.cause)];
-        kinds::VRRP_TRANSITIONS.of(&[router.as_slice(), &way].concat(), *count)
+        let labels = [("from", from.as_str()), ("to", &to), ("cause", step.cause)];
+        kinds::VRRP_TRANSITIONS.of(&[router.as_slice(), &labels].concat(), *count)
     });
     [
         kinds::VRRP_STATE.one_hot(router, ("state", VRRP_STATES), &it.state.to_string()),

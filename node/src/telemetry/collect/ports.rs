@@ -34,15 +34,13 @@ impl PortSampler {
             let bytes: [u64; 2] = [sum(|it| it.rx_bytes), sum(|it| it.tx_bytes)];
             let is_up = interfaces.iter().any(|it| it.link.oper_up);
             all.extend(kinds::PORT_IO.by_direction(named, bytes));
-            all.extend(
-                kinds::PORT_PACKETS
-                    .by_direction(named, [sum(|it| it.rx_packets), sum(|it| it.tx_packets)]),
-            );
+            let packets: [u64; 2] = [sum(|it| it.rx_packets), sum(|it| it.tx_packets)];
+            all.extend(kinds::PORT_PACKETS.by_direction(named, packets));
             all.push(kinds::PORT_UP.of(named, u64::from(is_up)));
             all.extend(status(named, if is_up { "ok" } else { "failed" }));
-            if let Some(errors @ [came, went]) = errors(&table, device) {
+            if let Some(errors @ [rx, tx]) = errors(&table, device) {
                 all.extend(kinds::NETWORK_ERRORS.by_direction(&[(INTERFACE, device)], errors));
-                all.push(kinds::HW_ERRORS.of(named, came + went));
+                all.push(kinds::HW_ERRORS.of(named, rx + tx));
             }
             if let Some(limit) = forwarding::speed(device).map(|mbit| f64::from(mbit) * 1e6 / 8.0) {
                 let rate = before
@@ -61,10 +59,8 @@ impl PortSampler {
 /// columns; errors are the third of each.
 fn errors(table: &str, device: &str) -> Option<[f64; 2]> {
     let name = format!("{device}:");
-    let line = table
-        .lines()
-        .map(str::trim_start)
-        .find(|it| it.starts_with(&name))?;
+    let mut lines = table.lines().map(str::trim_start);
+    let line = lines.find(|it| it.starts_with(&name))?;
     let figures = numbers(line, &name);
     Some([*figures.get(2)?, *figures.get(10)?])
 }

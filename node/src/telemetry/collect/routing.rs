@@ -37,28 +37,16 @@ pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measure> {
     let routing = answer_routing(ctx);
     all.extend(routing.bgp_neighbors.iter().flat_map(bgp_measures));
     all.extend(routing.ospf_neighbors.iter().flat_map(ospf_measures));
-    all.extend(
-        ctx.data_plane
-            .status()
-            .peers()
-            .paths
-            .iter()
-            .flat_map(peer_path_measures),
-    );
+    let peers = ctx.data_plane.status().peers();
+    all.extend(peers.paths.iter().flat_map(peer_path_measures));
     all
 }
 
 /// BFD and latency metrics of one peer path, with the same labels as in the metric registry.
-fn peer_path_measures(
-    PathSnapshot {
-        plan,
-        state,
-        counters,
-        ..
-    }: &PathSnapshot,
-) -> Vec<Measure> {
-    let way = format!("{}/{}", plan.interface_name, state.remote);
-    let path = &[("peer", plan.peer.as_str()), ("path", &way)];
+fn peer_path_measures(snapshot: &PathSnapshot) -> Vec<Measure> {
+    let (plan, state, counters) = (&snapshot.plan, &snapshot.state, &snapshot.counters);
+    let name = format!("{}/{}", plan.interface_name, state.remote);
+    let path = &[("peer", plan.peer.as_str()), ("path", &name)];
     let hellos = [PathCounter::ReceivedHello, PathCounter::SentHello].map(|it| counters.get(it));
     let mut all = kinds::BFD_PACKETS.by_direction(path, hellos);
     all.extend([
@@ -71,20 +59,12 @@ fn peer_path_measures(
 
 fn bgp_measures(neighbor: &BgpNeighbor) -> Vec<Measure> {
     let peer = &[("network.peer.address", neighbor.address.as_str())];
-    let mut all = kinds::BGP_STATE.one_hot(
-        peer,
-        ("state", BGP_STATES),
-        normalize_state(&neighbor.state),
-    );
-    all.extend(
-        kinds::BGP_PREFIXES
-            .by_direction(peer, [neighbor.prefixes_accepted, neighbor.prefixes_sent]),
-    );
-    all.extend(
-        neighbor
-            .uptime_ms
-            .map(|ms| kinds::BGP_UPTIME.of(peer, count_to_f64(ms) / 1e3)),
-    );
+    let state = normalize_state(&neighbor.state);
+    let mut all = kinds::BGP_STATE.one_hot(peer, ("state", BGP_STATES), state);
+    let prefixes = [neighbor.prefixes_accepted, neighbor.prefixes_sent];
+    all.extend(kinds::BGP_PREFIXES.by_direction(peer, prefixes));
+    let uptime_s = neighbor.uptime_ms.map(|ms| count_to_f64(ms) / 1e3);
+    all.extend(uptime_s.map(|it| kinds::BGP_UPTIME.of(peer, it)));
     all
 }
 
@@ -94,11 +74,8 @@ fn ospf_measures(neighbor: &OspfNeighbor) -> Vec<Measure> {
         ("tandem.ospf.router_id", &neighbor.router_id),
         ("tandem.ospf.version", &neighbor.version.to_string()),
     ];
-    kinds::OSPF_STATE.one_hot(
-        &attributes,
-        ("state", OSPF_STATES),
-        normalize_state(&neighbor.state),
-    )
+    let state = normalize_state(&neighbor.state);
+    kinds::OSPF_STATE.one_hot(&attributes, ("state", OSPF_STATES), state)
 }
 
 /// Strips FRR's suffix from a state such as `Full/DR` or `Idle (Admin)`, and unifies the two OSPF daemons' spellings of

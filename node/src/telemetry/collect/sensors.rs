@@ -29,12 +29,8 @@ fn sensor_measures(file: &Path) -> Option<Vec<Measure>> {
     let (sensor, item) = file.file_name()?.to_str()?.split_once('_')?;
     let directory = file.parent()?;
     let text = |name: &str| {
-        Some(
-            std::fs::read_to_string(directory.join(name))
-                .ok()?
-                .trim()
-                .to_owned(),
-        )
+        let text = std::fs::read_to_string(directory.join(name)).ok()?;
+        Some(text.trim().to_owned())
     };
     let of = |item: &str| text(&format!("{sensor}_{item}"));
     let (chip, label) = ["input", "average"]

@@ -50,25 +50,15 @@ fn websocket_measures(now: &HubStats) -> Vec<Measure> {
         ("claimed", now.claims),
     ];
     let sent = [(DIRECTION, "transmit")];
-    let channels = || {
-        now.counts
-            .channels()
-            .map(|(channel, it)| (channel.as_str(), it))
-    };
+    let channels = || now.counts.channels().map(|(name, it)| (name.as_str(), it));
     let events: u64 = channels().map(|(_, it)| it.messages).sum();
+    let messages = channels().map(|(name, it)| (name, it.messages));
+    let conflated = channels().map(|(name, it)| (name, it.conflated));
     [
         kinds::WS_SESSIONS.by_attribute(&[], "state", states),
-        kinds::WS_MESSAGES.by_attribute(
-            &sent,
-            "channel",
-            channels().map(|(name, it)| (name, it.messages)),
-        ),
+        kinds::WS_MESSAGES.by_attribute(&sent, "channel", messages),
         kinds::WS_MESSAGES.by_direction(&[], [now.counts.requests, now.counts.messages - events]),
-        kinds::WS_CONFLATED.by_attribute(
-            &[],
-            "channel",
-            channels().map(|(name, it)| (name, it.conflated)),
-        ),
+        kinds::WS_CONFLATED.by_attribute(&[], "channel", conflated),
         // Rate-limited attempts are rejected unprocessed, so they have no duration.
         vec![kinds::RECOVERIES.of(&[("outcome", "rate_limited")], now.counts.limited)],
     ]
@@ -80,9 +70,8 @@ fn journal_measures(journal: &JournalView) -> Vec<Measure> {
     let class = |it: &AlarmDefinition| (it.severity.as_str(), it.category.as_str());
     let mut alarms: BTreeMap<_, u64> = CATALOG.iter().map(|it| (class(it), 0)).collect();
     for key in journal.alarms.keys() {
-        *alarms
-            .entry(class(AlarmDefinition::of(&key.kind)))
-            .or_default() += 1;
+        let definition = AlarmDefinition::of(&key.kind);
+        *alarms.entry(class(definition)).or_default() += 1;
     }
     let mut events = BTreeMap::<_, u64>::new();
     for event in &journal.events {
@@ -90,10 +79,8 @@ fn journal_measures(journal: &JournalView) -> Vec<Measure> {
     }
     let mut all = kinds::EVENTS.by_attribute(&[], "channel", events);
     all.extend(alarms.into_iter().map(|((severity, category), count)| {
-        kinds::ALARMS.of(
-            &[(SEVERITY, severity), ("tandem.alarm.category", category)],
-            count,
-        )
+        let labels = [(SEVERITY, severity), ("tandem.alarm.category", category)];
+        kinds::ALARMS.of(&labels, count)
     }));
     all
 }
@@ -128,10 +115,8 @@ impl AlarmCounter {
     pub(in crate::telemetry) fn new(ctx: &Telemetry) -> Self {
         for (severity, _) in Severity::WORDS {
             for (_, to) in ALARM_CHANGES {
-                ctx.tally.register(
-                    &kinds::ALARM_TRANSITIONS,
-                    &[(SEVERITY, severity), ("to", to)],
-                );
+                let labels: [(_, &str); 2] = [(SEVERITY, severity), ("to", to)];
+                ctx.tally.register(&kinds::ALARM_TRANSITIONS, &labels);
             }
         }
         Self(JournalReader::default())
@@ -143,11 +128,8 @@ impl AlarmCounter {
                 && let Some((_, to)) = ALARM_CHANGES.iter().find(|(known, _)| known == change)
             {
                 let severity = AlarmDefinition::of(&key.kind).severity.as_str();
-                ctx.tally.add(
-                    &kinds::ALARM_TRANSITIONS,
-                    &[(SEVERITY, severity), ("to", to)],
-                    1.0,
-                );
+                let labels = [(SEVERITY, severity), ("to", *to)];
+                ctx.tally.add(&kinds::ALARM_TRANSITIONS, &labels, 1.0);
             }
         });
     }

@@ -61,18 +61,12 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measure> {
         let [opened, refused] = [true, false].map(|is| merged(ctx, |it| it.setups(transport, is)));
         all.push(kinds::SESSIONS.of(&by, active));
         all.push(kinds::SESSIONS_CREATED.of(&by, opened.count()));
-        all.extend(kinds::SESSION_SETUP.by_attribute(
-            &by,
-            "outcome",
-            [("success", opened), ("failure", refused)],
-        ));
+        let outcomes = [("success", opened), ("failure", refused)];
+        all.extend(kinds::SESSION_SETUP.by_attribute(&by, "outcome", outcomes));
     }
     let summed = |read: &dyn Fn(&SessionStats) -> u64| {
-        ctx.data_plane
-            .status()
-            .session_stats(read)
-            .iter()
-            .sum::<u64>()
+        let counts = ctx.data_plane.status().session_stats(read);
+        counts.iter().sum::<u64>()
     };
     for why in Ending::ALL {
         let error = Some((ERROR, why.as_str())).filter(|_| why != Ending::Finished);
@@ -85,13 +79,11 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measure> {
 
 fn lost_records(ctx: &NodeView) -> [(&'static str, u64); 3] {
     let export = crate::status::flows::answer_session_records(ctx);
+    let lost = export.collectors.iter().map(|it| it.lost).sum();
     [
         ("queue_full", export.overflowed),
         ("rate_limit", export.suppressed),
-        (
-            "collector",
-            export.collectors.iter().map(|it| it.lost).sum(),
-        ),
+        ("collector", lost),
     ]
 }
 

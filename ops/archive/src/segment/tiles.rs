@@ -71,17 +71,17 @@ impl TiledLayout {
         let (row, width) = ((next - first) * self.cell, SERIES_PER_TILE * self.cell);
         let band =
             gather(FRAME_HEADER_LEN + first * self.cell..FRAME_HEADER_LEN + next * self.cell)?;
-        let mut turned = Vec::with_capacity(band.len());
+        let mut transposed = Vec::with_capacity(band.len());
         for tile in 0..row.div_ceil(width) {
             let parts = band
                 .chunks(row)
                 .filter_map(|frame| frame.chunks(width).nth(tile));
-            parts.for_each(|part| turned.extend_from_slice(part));
+            parts.for_each(|part| transposed.extend_from_slice(part));
         }
         let mut new = File::options()
             .append(true)
             .open(segment.temporary_path())?;
-        new.write_all(&turned)?;
+        new.write_all(&transposed)?;
         new.sync_data()?;
         if next < self.series {
             return Ok(Some(next));
@@ -100,7 +100,6 @@ impl TiledLayout {
         Ok(cells.flatten().copied().collect())
     }
 
-    /// Fills in the `cells` of one frame.
     pub(super) fn read_frame(self, file: &File, index: usize, cells: &mut [u8]) -> io::Result<()> {
         for (tile, part) in cells.chunks_mut(SERIES_PER_TILE * self.cell).enumerate() {
             let (at, row) = self.tile(tile);
@@ -128,9 +127,7 @@ impl TiledLayout {
     /// The file offset of a tile, and the number of bytes that it holds per frame.
     fn tile(self, tile: usize) -> (u64, usize) {
         let before = to_u64(self.frames) * to_u64(tile * SERIES_PER_TILE * self.cell);
-        (
-            self.head_at(self.frames) + before,
-            SERIES_PER_TILE.min(self.series - tile * SERIES_PER_TILE) * self.cell,
-        )
+        let series = SERIES_PER_TILE.min(self.series - tile * SERIES_PER_TILE);
+        (self.head_at(self.frames) + before, series * self.cell)
     }
 }

@@ -26,23 +26,19 @@ impl Store {
 
     /// Discards the frames that end after `now`, if `now` is in a recent gap.
     pub fn discard_future(&mut self, now: u64, tiers: &[Retention]) -> io::Result<()> {
-        if !self
-            .recent_gaps()
-            .any(|gap| (gap.start..gap.end - MIN_GAP_S).contains(&now))
-        {
+        let has_now = |gap: Range<u64>| (gap.start..gap.end - MIN_GAP_S).contains(&now);
+        if !self.recent_gaps().any(has_now) {
             return Ok(());
         }
         // The short tier is last, so that its gap remains after a failure.
-        for (retention, shelf) in tiers.iter().zip(&mut self.tier_segments).rev() {
-            while let Some(segment) = shelf.segments.last().filter(|_| shelf.end() > now) {
-                let kept: Vec<_> = segment
-                    .frames(0..now)
-                    .filter(|it| it.end() <= now)
-                    .collect();
+        for (retention, stored) in tiers.iter().zip(&mut self.tier_segments).rev() {
+            while let Some(segment) = stored.segments.last().filter(|_| stored.end() > now) {
+                let frames = segment.frames(0..now);
+                let kept: Vec<_> = frames.filter(|it| it.end() <= now).collect();
                 segment.delete()?;
-                shelf.segments.pop();
+                stored.segments.pop();
                 kept.iter()
-                    .try_for_each(|it| shelf.append(it, *retention))?;
+                    .try_for_each(|it| stored.append(it, *retention))?;
             }
         }
         Ok(())

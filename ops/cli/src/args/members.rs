@@ -294,11 +294,11 @@ impl FromStr for Ttl {
         };
         let number: u64 = number.parse().map_err(|_| help())?;
         let seconds = number.checked_mul(factor).ok_or_else(help)?;
-        let incarnation = Duration::from_secs(seconds);
-        if incarnation.is_zero() || incarnation > types::MAX_TOKEN_TTL {
+        let ttl = Duration::from_secs(seconds);
+        if ttl.is_zero() || ttl > types::MAX_TOKEN_TTL {
             return Err(help());
         }
-        Ok(Self(incarnation))
+        Ok(Self(ttl))
     }
 }
 
@@ -343,12 +343,9 @@ mod tests {
 
     #[test]
     fn ttl_needs_a_unit_and_is_at_most_a_week() {
-        let incarnation = |text: &str| {
-            text.parse::<Ttl>()
-                .map(|incarnation| incarnation.0.as_secs())
-        };
-        assert_eq!(incarnation("15m"), Ok(900));
-        assert_eq!(incarnation("7d"), Ok(604_800));
+        let ttl = |text: &str| text.parse::<Ttl>().map(|ttl| ttl.0.as_secs());
+        assert_eq!(ttl("15m"), Ok(900));
+        assert_eq!(ttl("7d"), Ok(604_800));
         for wrong in [
             "",
             "15",
@@ -359,7 +356,7 @@ mod tests {
             "99999999999999999d",
             "5ä",
         ] {
-            assert!(incarnation(wrong).is_err(), "{wrong}");
+            assert!(ttl(wrong).is_err(), "{wrong}");
         }
     }
 

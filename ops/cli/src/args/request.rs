@@ -82,7 +82,7 @@ pub enum ClusterRequest {
   tandem request cluster force-quorum
   tandem request cluster force-quorum --force    even if the peer is reachable")]
     #[command(name = "force-quorum", visible_alias = "survive")]
-    Survive(ForceQuorumArgs),
+    ForceQuorum(ForceQuorumArgs),
     /// Unfreeze the cluster by confirming that the peer is down.
     #[command(
         after_help = "Refused if this node is not frozen, or while the peer is reachable on any link.
@@ -91,7 +91,7 @@ Examples:
   tandem request cluster unfreeze"
     )]
     #[command(name = "unfreeze", visible_alias = "thaw")]
-    Thaw(RequestOptions),
+    Unfreeze(RequestOptions),
     /// Delete candidate configurations listed by `tandem show cluster`.
     #[command(after_help = "Examples:
   tandem show config --candidate b-r7 > lost.conf    save a copy first
@@ -106,11 +106,11 @@ impl RequestCommand {
         match self {
             Self::Ha(HaRequest::Switchover(args)) => &args.options,
             Self::Ha(HaRequest::Maintenance(args)) => &args.options,
-            Self::Cluster(ClusterRequest::Survive(args)) => &args.options,
+            Self::Cluster(ClusterRequest::ForceQuorum(args)) => &args.options,
             Self::Routing(RoutingRequest::ClearArp(args)) => &args.options,
             Self::Routing(RoutingRequest::ClearBgp(args)) => &args.options,
             Self::Ha(HaRequest::Drill(args)) => &args.options,
-            Self::Cluster(ClusterRequest::Thaw(options))
+            Self::Cluster(ClusterRequest::Unfreeze(options))
             | Self::Alarms(AlarmsRequest::Acknowledge { options, .. })
             | Self::Stats(StatsRequest::Clear(options))
             | Self::Routing(RoutingRequest::Restart(options)) => options,

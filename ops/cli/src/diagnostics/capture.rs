@@ -22,9 +22,8 @@ pub(super) async fn run(
     let path = args.write.as_deref().filter(|it| it.as_os_str() != "-");
     if path.is_none() && (output == Output::Page || args.options.json || io::stdout().is_terminal())
     {
-        return Err(Failure::CommandFailed(
-            "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'"
-                .to_owned(),
+        return Err(Failure::command(
+            "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'",
         ));
     }
     let request = StartCaptureRequest {
@@ -52,13 +51,10 @@ pub(super) async fn run(
     if args.options.json {
         return Ok((serde_json::to_string(&last)? + "\n").into());
     }
-    Ok(Page {
-        out: String::new(),
-        err: format!(
-            "{} packets captured, {} lost; ended by {}.\n",
-            last.packets, last.lost, last.ended_by
-        ),
-    })
+    Ok(Page::stderr(format!(
+        "{} packets captured, {} lost; ended by {}.\n",
+        last.packets, last.lost, last.ended_by
+    )))
 }
 
 /// Returns the last reply.
@@ -87,11 +83,8 @@ async fn copy(
             it = terminate.recv() => it,
         }
     });
-    writeln!(
-        io::stderr(),
-        "Capturing on node {}; Ctrl-C stops.",
-        started.node
-    )?;
+    let node = &started.node;
+    writeln!(io::stderr(), "Capturing on node {node}; Ctrl-C stops.")?;
     let mut stop = false;
     loop {
         let mut reading = pin!(read(client, &started.id, stop));
@@ -112,9 +105,6 @@ async fn copy(
 }
 
 async fn read(client: &Client<'_>, id: &str, stop: bool) -> Result<CaptureReply, Failure> {
-    let request = ReadCaptureRequest {
-        id: id.to_owned(),
-        stop,
-    };
-    client.call(request).await
+    let id = id.to_owned();
+    client.call(ReadCaptureRequest { id, stop }).await
 }

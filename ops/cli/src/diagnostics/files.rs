@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use proto::ops::SupportBundleRequest;
@@ -11,15 +10,14 @@ use serde_json::json;
 use crate::args::BundleArgs;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::regular_file::create_private;
 use crate::show::Page;
 
 pub(super) async fn save_bundle(client: &Client<'_>, args: &BundleArgs) -> Result<Page, Failure> {
     let reply = client.call(SupportBundleRequest {}).await?;
     let data = decode(&reply.data)?;
-    let path = args
-        .file
-        .clone()
-        .unwrap_or_else(|| reply.file_name.replace('/', "-").into());
+    let default = || reply.file_name.replace('/', "-").into();
+    let path = args.file.clone().unwrap_or_else(default);
     create(&path)?.write_all(&data)?;
     let (file, bytes) = (path.to_string_lossy(), data.len());
     Ok(Page::from(if args.options.json {
@@ -35,17 +33,8 @@ pub(super) async fn save_bundle(client: &Client<'_>, args: &BundleArgs) -> Resul
     }))
 }
 
-/// A new file is readable only by its owner.
 pub(super) fn create(path: &Path) -> Result<File, Failure> {
-    let file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path);
-    file.map_err(|error| {
-        Failure::CommandFailed(format!("cannot write {}: {error}", path.display()))
-    })
+    create_private(path).map_err(|error| Failure::unwritable(path, &error))
 }
 
 pub(super) fn decode(data: &str) -> io::Result<Vec<u8>> {

@@ -7,9 +7,8 @@ use proto::ops::{PingReply, PingRequest, ServicePingRequest, TracerouteRequest};
 use super::Output;
 use crate::args::{EchoArgs, PathArgs, ServicePingArgs, TracerouteArgs};
 use crate::client::Client;
-use crate::configure::CommandResult;
 use crate::failure::{EXIT_COMMAND, Failure};
-use crate::show::{Page, print};
+use crate::show::{CommandResult, Page, print};
 use crate::view::{ping_heading, ping_lines, ping_summary};
 
 /// A long ping is split into calls of about this time, so that it prints while it runs.

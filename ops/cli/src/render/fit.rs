@@ -29,10 +29,8 @@ pub(crate) fn fit_to_width(page: &str, columns: usize) -> String {
 fn rows_as_paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) -> String {
     let (titles, mut rows) = (split_cells(rule, titles), Vec::<Vec<String>>::new());
     for line in lines.iter().map(|line| split_cells(rule, line)) {
-        match rows
-            .last_mut()
-            .filter(|_| line.first().is_some_and(String::is_empty))
-        {
+        let continues = line.first().is_some_and(String::is_empty);
+        match rows.last_mut().filter(|_| continues) {
             // A continuation line of the previous row's cells.
             Some(row) => row
                 .iter_mut()
@@ -46,14 +44,10 @@ fn rows_as_paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) 
         return rule + " (none)\n";
     }
     let paragraph = |row: &Vec<String>| {
-        let known = titles
-            .iter()
-            .zip(row)
-            .filter(|(_, cell)| !cell.trim().is_empty());
-        wrap_fields(
-            known.map(|(title, cell)| format!("{title}: {}", cell.trim())),
-            columns,
-        )
+        let cells = titles.iter().zip(row.iter().map(|cell| cell.trim()));
+        let filled = cells.filter(|(_, cell)| !cell.is_empty());
+        let fields = filled.map(|(title, cell)| format!("{title}: {cell}"));
+        wrap_fields(fields, columns)
     };
     rule + &rows.iter().map(paragraph).collect::<Vec<_>>().join("\n")
 }
@@ -62,12 +56,8 @@ fn rows_as_paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) 
 fn split_cells(rule: &str, line: &str) -> Vec<String> {
     let mut letters = line.chars();
     let cell = |part: &str| {
-        letters
-            .by_ref()
-            .take(part.len() + 1)
-            .collect::<String>()
-            .trim()
-            .to_owned()
+        let cell: String = letters.by_ref().take(part.len() + 1).collect();
+        cell.trim().to_owned()
     };
     rule.split_whitespace().map(cell).collect()
 }
@@ -78,8 +68,8 @@ fn wrap_fields(fields: impl Iterator<Item = String>, columns: usize) -> String {
     let (mut text, mut line) = (String::new(), String::new());
     for field in fields {
         let is_long = width(&field) + 1 >= columns;
-        for (place, part) in field.split(|message| is_long && message == ' ').enumerate() {
-            let gap = if place == 0 { "   " } else { " " };
+        for (index, part) in field.split(|c| is_long && c == ' ').enumerate() {
+            let gap = if index == 0 { "   " } else { " " };
             if width(&line) + gap.len() + width(part) >= columns && !line.is_empty() {
                 text.extend([std::mem::take(&mut line).as_str(), "\n"]);
             }

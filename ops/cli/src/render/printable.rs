@@ -11,22 +11,22 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     let (mut out, mut letters) = (String::with_capacity(text.len()), text.chars().peekable());
-    while let Some(message) = letters.next() {
-        match message {
-            '\r' if letters.peek() == Some(&'\n') => out.push(message),
+    while let Some(c) = letters.next() {
+        match c {
+            '\r' if letters.peek() == Some(&'\n') => out.push(c),
             '\r' | '\u{b}' | '\u{c}' => out.push(' '),
-            _ if is_unsafe(message) => {
-                let _infallible = write!(out, "\\u{:04x}", u32::from(message));
+            _ if is_unsafe(c) => {
+                let _infallible = write!(out, "\\u{:04x}", u32::from(c));
             }
-            _ => out.push(message),
+            _ => out.push(c),
         }
     }
     Cow::Owned(out)
 }
 
-fn is_unsafe(message: char) -> bool {
-    message.is_control() && !matches!(message, '\t' | '\n')
-        || matches!(message, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+fn is_unsafe(c: char) -> bool {
+    c.is_control() && !matches!(c, '\t' | '\n')
+        || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use core::fmt::Write as _;
 
 use crate::args::Rows;
-use crate::render::UNKNOWN;
+use crate::render::{UNKNOWN, or_unknown};
 
 /// `N` columns and their rows. A cell may have several lines.
 pub(crate) struct Table<const N: usize> {
@@ -12,13 +12,6 @@ pub(crate) struct Table<const N: usize> {
 }
 
 impl<const N: usize> Table<N> {
-    pub(crate) fn new(titles: [&'static str; N]) -> Self {
-        Self {
-            titles,
-            rows: Vec::new(),
-        }
-    }
-
     pub(crate) fn with_rows(
         titles: [&'static str; N],
         rows: impl IntoIterator<Item = [String; N]>,
@@ -29,25 +22,67 @@ impl<const N: usize> Table<N> {
         }
     }
 
-    pub(crate) fn push(&mut self, row: [String; N]) {
-        self.rows.push(row);
-    }
-
     /// Formats the table, limited to `rows` rows. A footer reports omitted rows.
     pub(crate) fn render(&self, rows: Rows) -> String {
-        let all: Vec<&[String]> = self.rows.iter().map(<[String; N]>::as_slice).collect();
-        render(&self.titles, &all, rows)
+        render(&self.titles, &self.rows, rows)
+    }
+}
+
+/// A table with one row per item, built column by column.
+pub(crate) struct Columns<T> {
+    items: Vec<T>,
+    titles: Vec<&'static str>,
+    rows: Vec<Vec<String>>,
+}
+
+impl<T: Copy> Columns<T> {
+    pub(crate) fn of(items: impl IntoIterator<Item = T>) -> Self {
+        let items: Vec<_> = items.into_iter().collect();
+        Self {
+            titles: Vec::new(),
+            rows: vec![Vec::new(); items.len()],
+            items,
+        }
+    }
+
+    pub(crate) fn column<C: ToString>(
+        mut self,
+        title: &'static str,
+        cell: impl Fn(T) -> C,
+    ) -> Self {
+        self.titles.push(title);
+        for (row, item) in self.rows.iter_mut().zip(&self.items) {
+            row.push(cell(*item).to_string());
+        }
+        self
+    }
+
+    /// Adds a column that shows `UNKNOWN` for `None`.
+    pub(crate) fn optional<C: ToString>(
+        self,
+        title: &'static str,
+        cell: impl Fn(T) -> Option<C>,
+    ) -> Self {
+        self.column(title, |item| or_unknown(cell(item)))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    pub(crate) fn render(&self, rows: Rows) -> String {
+        render(&self.titles, &self.rows, rows)
     }
 }
 
 /// Formats a table whose number of columns is known only at run time.
-pub(crate) fn render(titles: &[&str], all: &[&[String]], rows: Rows) -> String {
+pub(crate) fn render(titles: &[&str], all: &[impl AsRef<[String]>], rows: Rows) -> String {
     let limit = match rows {
         Rows::All => usize::MAX,
         Rows::AtMost(count) => usize::try_from(count).unwrap_or(usize::MAX),
     };
-    let shown = all.get(..limit).unwrap_or(all);
-    let columns = columns(titles, shown);
+    let shown: Vec<&[String]> = all.iter().take(limit).map(AsRef::as_ref).collect();
+    let columns = layout(titles, &shown);
 
     let mut text = String::new();
     let rule: Vec<_> = columns
@@ -57,13 +92,9 @@ pub(crate) fn render(titles: &[&str], all: &[&[String]], rows: Rows) -> String {
     push_line(&mut text, &rule.join(" "));
     push_cells(&mut text, &columns, |_, column| (column.title, false));
     push_line(&mut text, &rule.join(" "));
-    for row in shown {
-        let height = row
-            .iter()
-            .map(|cell| cell.lines().count())
-            .max()
-            .unwrap_or(0);
-        for line in 0..height.max(1) {
+    for row in &shown {
+        let height = row.iter().map(|cell| cell.lines().count()).max();
+        for line in 0..height.unwrap_or(0).max(1) {
             push_cells(&mut text, &columns, |index, column| {
                 let cell = row.get(index).map_or("", String::as_str);
                 (cell.lines().nth(line).unwrap_or_default(), column.is_number)
@@ -71,7 +102,6 @@ pub(crate) fn render(titles: &[&str], all: &[&[String]], rows: Rows) -> String {
         }
     }
     if shown.len() < all.len() {
-        // Writing to a String cannot fail.
         let (shown, all) = (shown.len(), all.len());
         let _infallible = writeln!(
             text,
@@ -81,25 +111,21 @@ pub(crate) fn render(titles: &[&str], all: &[&[String]], rows: Rows) -> String {
     text
 }
 
-fn columns<'a>(titles: &[&'a str], shown: &[&[String]]) -> Vec<Column<'a>> {
+fn layout<'a>(titles: &[&'a str], shown: &[&[String]]) -> Vec<ColumnLayout<'a>> {
     let column = |(index, title): (usize, &&'a str)| {
         let cells = || shown.iter().filter_map(|row| row.get(index));
-        let widest = cells()
-            .flat_map(|cell| cell.lines())
-            .map(width)
-            .max()
-            .unwrap_or(0);
+        let widest = cells().flat_map(|cell| cell.lines()).map(width).max();
         let is_number = !shown.is_empty() && cells().all(|cell| is_number(cell));
-        Column {
+        ColumnLayout {
             title,
-            width: widest.max(width(title)),
+            width: widest.unwrap_or(0).max(width(title)),
             is_number,
         }
     };
     titles.iter().enumerate().map(column).collect()
 }
 
-struct Column<'a> {
+struct ColumnLayout<'a> {
     title: &'a str,
     width: usize,
     /// Whether the column holds only numbers, and is therefore right-aligned.
@@ -108,8 +134,8 @@ struct Column<'a> {
 
 fn push_cells<'a>(
     text: &mut String,
-    columns: &'a [Column<'a>],
-    cell: impl Fn(usize, &'a Column<'a>) -> (&'a str, bool),
+    columns: &'a [ColumnLayout<'a>],
+    cell: impl Fn(usize, &'a ColumnLayout<'a>) -> (&'a str, bool),
 ) {
     let mut line = String::new();
     for (index, column) in columns.iter().enumerate() {
@@ -181,7 +207,7 @@ mod tests {
 
     #[test]
     fn an_empty_table_still_has_its_titles() {
-        let text = Table::<1>::new(["Session Id"]).render(Rows::All);
+        let text = Table::with_rows(["Session Id"], []).render(Rows::All);
         assert_eq!(text, "============\n Session Id\n============\n");
     }
 }

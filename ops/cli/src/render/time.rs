@@ -33,11 +33,8 @@ pub(crate) fn millis(span: Duration) -> u64 {
 pub(crate) fn uptime(ms: u64) -> String {
     let seconds = ms / 1_000;
     let (days, hours) = (seconds / 86_400, seconds / 3_600 % 24);
-    format!(
-        "{days} days {hours}:{:02}:{:02}",
-        seconds / 60 % 60,
-        seconds % 60
-    )
+    let (minutes, seconds) = (seconds / 60 % 60, seconds % 60);
+    format!("{days} days {hours}:{minutes:02}:{seconds:02}")
 }
 
 /// Formats a duration in a unit that suits its length: `12 ms`, `90.0 s`, `1 days 1:01:01`.

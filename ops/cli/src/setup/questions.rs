@@ -84,18 +84,19 @@ impl Answers {
         };
         let lan = prompt.ask(self.lan, LAN, None, device)?;
         let lan_address = prompt.ask(self.lan_address, LAN_ADDRESS, None, prefix)?;
+        let default = neighbors(lan_address);
         let node_addresses = prompt.ask(
             self.node_addresses,
             NODE_ADDRESSES,
-            neighbors(lan_address).as_deref(),
+            default.as_deref(),
             pair,
         )?;
         let wan = prompt.ask(self.wan, WAN, None, device)?;
         let static_uplink = match prompt.ask(self.wan_address, WAN_ADDRESS, None, uplink)? {
             Uplink::Static(own) => Some((own, prompt.ask(self.gateway, GATEWAY, None, address)?)),
             Uplink::Dhcp if self.gateway.is_some() => {
-                return Err(Failure::CommandFailed(
-                    "a DHCP uplink learns its gateway; remove --gateway".to_owned(),
+                return Err(Failure::command(
+                    "a DHCP uplink learns its gateway; remove --gateway",
                 ));
             }
             Uplink::Dhcp => None,
@@ -105,12 +106,8 @@ impl Answers {
         if dns.is_empty() && dhcp_range.is_some() && static_uplink.is_some() {
             dns.push(prompt.ask(None, DNS, None, address)?);
         }
-        let ha_addresses = prompt.ask(
-            self.ha_addresses,
-            HA_ADDRESSES,
-            Some("198.18.0.1,198.18.0.2"),
-            pair,
-        )?;
+        let default = Some("198.18.0.1,198.18.0.2");
+        let ha_addresses = prompt.ask(self.ha_addresses, HA_ADDRESSES, default, pair)?;
         Ok(Site {
             lan,
             lan_address,
@@ -148,27 +145,21 @@ impl Prompt<'_> {
             write!(self.output, "{question}{hint}: ")?;
             self.output.flush()?;
             let mut line = Vec::new();
-            if (&mut self.input)
-                .take(MAX_ANSWER_BYTES)
-                .read_until(b'\n', &mut line)?
-                == 0
-            {
+            let mut input = (&mut self.input).take(MAX_ANSWER_BYTES);
+            if input.read_until(b'\n', &mut line)? == 0 {
                 writeln!(self.output)?;
                 if default.is_none() {
                     break;
                 }
             }
             let line = String::from_utf8_lossy(&line);
-            match parse(
-                default
-                    .filter(|_| line.trim().is_empty())
-                    .unwrap_or(line.trim()),
-            ) {
+            let answer = line.trim();
+            match parse(default.filter(|_| answer.is_empty()).unwrap_or(answer)) {
                 Ok(value) => return Ok(value),
                 Err(reason) => writeln!(self.output, "{reason}")?,
             }
         }
-        Err(Failure::CommandFailed(format!(
+        Err(Failure::command(format!(
             "no valid answer, and nothing was written; pass --{option}"
         )))
     }

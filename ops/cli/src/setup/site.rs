@@ -37,18 +37,12 @@ impl Site {
         ]
         .map(str::to_owned)
         .to_vec();
-        lines.extend(
-            self.dns
-                .iter()
-                .map(|it| format!("router pair dns server {it}")),
-        );
+        for server in &self.dns {
+            lines.push(format!("router pair dns server {server}"));
+        }
         lines.extend(device("lan", &self.lan, self.vrid, &self.lan_settings()));
-        lines.extend(device(
-            "wan",
-            &self.wan,
-            self.vrid + 1,
-            &self.wan_settings(),
-        ));
+        let wan_vrid = self.vrid + 1;
+        lines.extend(device("wan", &self.wan, wan_vrid, &self.wan_settings()));
         lines.push("router pair node b mirror a".to_owned());
         lines.push(format!("router pair node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
         let text = format!("config authority\n    {}\nexit\n", lines.join("\n    "));
@@ -57,7 +51,7 @@ impl Site {
             let errors: Vec<_> = errors
                 .map(|it| config::Problem { at: None, ..it }.to_string())
                 .collect();
-            Failure::CommandFailed(format!(
+            Failure::command(format!(
                 "these settings are not valid, and nothing was written:\n{}",
                 errors.join("\n")
             ))
@@ -66,13 +60,10 @@ impl Site {
     }
 
     fn lan_settings(&self) -> Vec<String> {
-        let ip = self.lan_address.addr();
+        let (ip, length) = (self.lan_address.addr(), self.lan_address.prefix_len());
         let mut settings = vec![
             "tenant lan".to_owned(),
-            format!(
-                "address {ip} prefix-length {}",
-                self.lan_address.prefix_len()
-            ),
+            format!("address {ip} prefix-length {length}"),
             format!("address {ip} utility-ip-address {}", self.node_addresses.0),
         ];
         if let Some(Pair(first, last)) = self.dhcp_range {
@@ -89,14 +80,11 @@ impl Site {
     fn wan_settings(&self) -> Vec<String> {
         let mut settings = vec!["source-nat true".to_owned()];
         match self.static_uplink {
-            Some((address, gateway)) => settings.extend([
-                format!(
-                    "address {} prefix-length {}",
-                    address.addr(),
-                    address.prefix_len()
-                ),
-                format!("address {} gateway {gateway}", address.addr()),
-            ]),
+            Some((address, gateway)) => {
+                let (ip, length) = (address.addr(), address.prefix_len());
+                settings.push(format!("address {ip} prefix-length {length}"));
+                settings.push(format!("address {ip} gateway {gateway}"));
+            }
             None => settings.push("dhcp v4".to_owned()),
         }
         settings
@@ -111,11 +99,9 @@ fn device(name: &str, linux: &str, vrid: u8, settings: &[String]) -> Vec<String>
         format!("    vrrp vrid {vrid}"),
         "    vrrp advertisement-interval 100".to_owned(),
     ];
-    lines.extend(
-        settings
-            .iter()
-            .map(|it| format!("    network-interface {name} {it}")),
-    );
+    for setting in settings {
+        lines.push(format!("    network-interface {name} {setting}"));
+    }
     lines.push("exit".to_owned());
     lines
 }

@@ -11,7 +11,7 @@ use super::line::Line;
 use super::parse::ParsedLine;
 use super::{LineError, Outcome, Shell, command_error, success_message};
 use crate::args::{ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions};
-use crate::configure::{CommandResult, configure};
+use crate::configure::configure;
 use crate::diagnostics::{Output, diagnose};
 use crate::flows::{delete_sessions, trace};
 use crate::request::request;
@@ -179,7 +179,7 @@ impl Shell {
                 .context
                 .last()
                 .into_iter()
-                .flat_map(|path| path.branch().words());
+                .flat_map(|it| it.branch().words());
             let mut known: Vec<&str> = items.collect();
             known.extend(table.get_subcommands().map(Command::get_name));
             return Err(PathError::unknown(&line.words, 0, known).into());
@@ -195,11 +195,8 @@ impl Shell {
                 arguments.extend([option.into()].into_iter().chain(value));
             }
         }
-        match table
-            .clone()
-            .try_get_matches_from(arguments)
-            .and_then(|matches| Verb::from_arg_matches(&matches))
-        {
+        let matches = table.clone().try_get_matches_from(arguments);
+        match matches.and_then(|matches| Verb::from_arg_matches(&matches)) {
             Ok(verb) => Ok(Ok(verb)),
             Err(help) if help.kind() == ErrorKind::DisplayHelp => {
                 Ok(Err(help.render().to_string()))
@@ -208,12 +205,9 @@ impl Shell {
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
     async fn run_verb(&mut self, verb: Verb, line: &Line) -> Outcome {
         match verb {
-            Verb::Show(command) => Ok(show_with_status(&command)
-                .await
-                .map(|(page, exit)| CommandResult { exit, page })?),
+            Verb::Show(command) => Ok(show_with_status(&command).await?),
             Verb::Request(command) => Ok(request(&command).await?.into()),
             Verb::Clear(Clear::Request(command)) => Ok(request(&command.into()).await?.into()),
             Verb::Diagnostic(command) => Ok(diagnose(&command, Output::Page).await?),
@@ -224,12 +218,9 @@ impl Shell {
             Verb::Delete(_) => self.delete(&line.words).await,
             Verb::Clone(_) => self.clone_entry(&line.words).await,
             Verb::Move(_) => self.move_entry(&line.words).await,
-            Verb::Validate(how) => {
-                self.commit(CommitOptions {
-                    dry_run: true,
-                    ..how
-                })
-                .await
+            Verb::Validate(mut how) => {
+                how.dry_run = true;
+                self.commit(how).await
             }
             Verb::Trace(args) if args.candidate => {
                 let draft = config::render(&self.draft().await?.candidate);

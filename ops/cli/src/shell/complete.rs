@@ -38,10 +38,7 @@ pub(super) struct CompletionContext {
 
 impl Shell {
     pub(super) fn completion_context(&self) -> CompletionContext {
-        let kept = self
-            .draft
-            .as_ref()
-            .filter(|draft| draft.is_modified() || !self.context.is_empty());
+        let kept = self.draft.as_ref().filter(|draft| self.keeps(draft));
         CompletionContext {
             socket: self.socket.clone(),
             context: self.context.last().cloned(),
@@ -51,24 +48,15 @@ impl Shell {
 
     /// The words that may complete `text`.
     pub async fn complete(&self, text: &str) -> Vec<String> {
-        let offers = self
-            .completion_context()
-            .completions(text)
-            .await
-            .into_iter();
-        offers
-            .map(|(word, _)| word)
-            .filter(|word| !word.starts_with('<'))
-            .collect()
+        let offers = self.completion_context().completions(text).await;
+        let words = offers.into_iter().map(|(word, _)| word);
+        words.filter(|word| !word.starts_with('<')).collect()
     }
 
     pub(super) async fn help(&self, line: &Line) -> Page {
         let offers = self.completion_context().completions(&line.text).await;
-        let width = offers
-            .iter()
-            .map(|(word, _)| word.chars().count())
-            .max()
-            .unwrap_or_default();
+        let width = offers.iter().map(|(word, _)| word.chars().count()).max();
+        let width = width.unwrap_or_default();
         let lines = offers
             .iter()
             .map(|(word, help)| format!("  {word:<width$}  {help}").trim_end().to_owned() + "\n");
@@ -86,18 +74,10 @@ impl CompletionContext {
         let Ok(mut groups) = split_segments(text) else {
             return Vec::new();
         };
-        let mut words: Vec<_> = groups
-            .pop()
-            .into_iter()
-            .flatten()
-            .map(|(word, _)| word)
-            .collect();
-        let prefix = if text.ends_with(char::is_whitespace) {
-            None
-        } else {
-            words.pop()
-        }
-        .unwrap_or_default();
+        let segment = groups.pop().unwrap_or_default();
+        let mut words: Vec<_> = segment.into_iter().map(|(word, _)| word).collect();
+        let is_finished = text.ends_with(char::is_whitespace);
+        let prefix = words.pop_if(|_| !is_finished).unwrap_or_default();
         let mut offers = match (groups.is_empty(), words.is_empty()) {
             (true, _) => self.next_words(&words).await,
             (false, true) => PIPES
@@ -105,11 +85,8 @@ impl CompletionContext {
                 .into(),
             (false, false) => Vec::new(),
         };
-        if prefix.starts_with('!')
-            && offers
-                .iter()
-                .any(|(word, _)| word.ends_with(NEGATABLE_PLACEHOLDER_SUFFIX))
-        {
+        let is_negatable = |(word, _): &Completion| word.ends_with(NEGATABLE_PLACEHOLDER_SUFFIX);
+        if prefix.starts_with('!') && offers.iter().any(is_negatable) {
             let values = offers
                 .iter_mut()
                 .filter(|(word, _)| !word.starts_with(['<', '!']));
@@ -138,22 +115,17 @@ impl CompletionContext {
             _ => None,
         };
         if let Some((from, first)) = path {
-            let Some(found) = resolve_path(from, words, first)
-                .ok()
-                .filter(|it| it.used == words.len())
-            else {
+            let found = resolve_path(from, words, first).ok();
+            let Some(found) = found.filter(|it| it.used == words.len()) else {
                 return Vec::new();
             };
             let moves = plain.first() == Some(&"move")
                 && matches!(found.end, PathEnd::Block)
                 && !found.path.branch().keys.is_empty();
-            let places = MOVE_POSITIONS
-                .into_iter()
-                .filter(|_| moves)
-                .map(|it| (it.to_owned(), "New position.".to_owned()));
-            return places
-                .chain(self.config_completions(&found).await)
-                .collect();
+            let positions = MOVE_POSITIONS.into_iter().filter(|_| moves);
+            let mut offers = with_help(positions, "New position.");
+            offers.extend(self.config_completions(&found).await);
+            return offers;
         }
         let mut offers = match plain.as_slice() {
             [] | ["show"] if self.context.is_some() => items(&here),
@@ -218,25 +190,21 @@ impl CompletionContext {
         let mut offers: Vec<_> = Metric::all().filter_map(next).collect();
         offers.sort();
         offers.dedup();
-        let Some(family) = Family::ALL
-            .into_iter()
-            .find(|it| typed.starts_with(&format!("{}/", it.table().path)))
-        else {
+        let is_typed = |it: &Family| typed.starts_with(&format!("{}/", it.table().path));
+        let Some(family) = Family::ALL.into_iter().find(is_typed) else {
             return (offers, false);
         };
         let (path, labels) = (family.table().path.split('/'), family.table().labels);
         let last = words.iter().skip(path.clone().count()).next_back();
-        if let Some(place) = labels
-            .iter()
-            .position(|label| last.is_some_and(|last| last == label))
-        {
+        let is_last = |label: &&str| last.is_some_and(|last| last == label);
+        if let Some(index) = labels.iter().position(is_last) {
             let request = ShowStatsRequest {
                 words: path.map(str::to_owned).collect(),
             };
             let call = async { self.client().await?.call(request).await };
             let stats = fetch_or_default(call).await.stats.into_iter();
             let values: std::collections::BTreeSet<_> = stats
-                .filter_map(|it| it.labels.get(place).cloned())
+                .filter_map(|it| it.labels.get(index).cloned())
                 .collect();
             return (with_help(values, "Current value."), false);
         }
@@ -250,37 +218,25 @@ impl CompletionContext {
     async fn config_completions(&self, found: &ResolvedPath) -> Vec<Completion> {
         match &found.end {
             PathEnd::Block => items(&found.path),
-            PathEnd::Key(index) => with_help(
-                found
-                    .path
-                    .steps()
-                    .last()
-                    .and_then(|step| step.keys.get(*index))
-                    .cloned(),
-                "This entry.",
-            ),
+            PathEnd::Key(index) => {
+                let step = found.path.steps().last();
+                let key = step.and_then(|step| step.keys.get(*index));
+                with_help(key.cloned(), "This entry.")
+            }
             PathEnd::Leaf(leaf) => {
                 let tree = self.tree().await;
-                let typed = tree
-                    .values(&found.path, leaf)
-                    .into_iter()
-                    .filter(|_| !leaf.kind.is_secret());
+                let values = tree.values(&found.path, leaf).into_iter();
+                let typed = values.filter(|_| !leaf.kind.is_secret());
                 with_values(with_help(typed, "In the candidate."), leaf, &tree)
             }
             PathEnd::List(list, typed) => {
                 let tree = self.tree().await;
-                let entries = tree
-                    .keys(&found.path, list)
-                    .into_iter()
-                    .filter(|keys| keys.starts_with(typed));
-                let there = with_help(
-                    entries.filter_map(|keys| keys.get(typed.len()).cloned()),
-                    "In the candidate.",
-                );
-                list.keys
-                    .get(typed.len())
-                    .map(|key| with_values(there, key, &tree))
-                    .unwrap_or_default()
+                let entries = tree.keys(&found.path, list).into_iter();
+                let entries = entries.filter(|keys| keys.starts_with(typed));
+                let next = entries.filter_map(|keys| keys.get(typed.len()).cloned());
+                let existing = with_help(next, "In the candidate.");
+                let key = list.keys.get(typed.len());
+                key.map_or_else(Vec::new, |key| with_values(existing, key, &tree))
             }
         }
     }
@@ -296,11 +252,10 @@ impl CompletionContext {
 
     async fn nodes(&self) -> Result<Vec<String>, Failure> {
         let ha = self.client().await?.call(ShowHaRequest {}).await?;
-        Ok([ha.node]
-            .into_iter()
-            .chain(ha.peer.map(|peer| peer.name))
-            .chain([ALL_NODES.to_owned()])
-            .collect())
+        let mut nodes = vec![ha.node];
+        nodes.extend(ha.peer.map(|peer| peer.name));
+        nodes.push(ALL_NODES.to_owned());
+        Ok(nodes)
     }
 
     async fn alarms(&self) -> Result<Vec<Completion>, Failure> {
@@ -316,11 +271,8 @@ impl CompletionContext {
 
 /// Awaits a call to the node for at most `TIMEOUT`. Returns the default value on an error or timeout.
 async fn fetch_or_default<T: Default>(call: impl Future<Output = Result<T, Failure>>) -> T {
-    tokio::time::timeout(TIMEOUT, call)
-        .await
-        .ok()
-        .and_then(Result::ok)
-        .unwrap_or_default()
+    let reply = tokio::time::timeout(TIMEOUT, call).await;
+    reply.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 fn with_help(words: impl IntoIterator<Item = impl Into<String>>, help: &str) -> Vec<Completion> {

@@ -6,17 +6,15 @@ use config::Candidate;
 use config::edit::{Conflict, Edit, Side, diff, merge};
 use config::schema::Leaf;
 use config::secrets::{HIDDEN, restore};
-use proto::ops::{
-    CommitConfigRequest, CompareConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest,
-};
+use proto::ops::{CompareConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest};
 use serde_json::json;
 
 use super::{Outcome, Shell, command_error, success_message};
 use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, Rows};
 use crate::client::Client;
 use crate::configure::{
-    CommandResult, base_request, commit_output, configure, other_warnings, preview_access,
-    send_commit, validation_failure_output, with_access,
+    base_request, commit_output, configure, other_warnings, preview_access, send_commit,
+    validation_failure_output, with_access,
 };
 use crate::failure::Failure;
 use crate::regular_file::{is_json, read_configuration};
@@ -41,9 +39,8 @@ impl Draft {
         let client = Client::connect(socket, None).await?;
         let running = client.call(ShowConfigCommittedRequest {}).await?;
         let unreadable = |_| {
-            Failure::CommandFailed(
-                "the running configuration has settings that this version of the shell does not support"
-                    .to_owned(),
+            Failure::command(
+                "the running configuration has settings that this version of the shell does not support",
             )
         };
         let original = config::parse(&running.text).map_err(unreadable)?;
@@ -61,10 +58,8 @@ impl Draft {
         socket: &Path,
         revision: u64,
     ) -> Result<Vec<(config::edit::Path, &'static Leaf)>, Failure> {
-        let mut typed: Vec<_> = diff(&self.original, &self.candidate)
-            .into_iter()
-            .map(|it| it.edit)
-            .collect();
+        let changes = diff(&self.original, &self.candidate).into_iter();
+        let mut typed: Vec<_> = changes.map(|it| it.edit).collect();
         typed.retain(|edit| matches!(edit, Edit::Set(path, leaf, _) if leaf.kind.is_secret() && !self.original.values(path, leaf).is_empty()));
         if !typed.is_empty() {
             let request = CompareConfigRequest {
@@ -114,8 +109,7 @@ impl Draft {
             };
             Box::pin(preview_access(request, options)).await
         };
-        let page = with_access(out.into(), access, options.json)?;
-        Ok(CommandResult { exit: 0, page })
+        Ok(with_access(out.into(), access, options.json)?.into())
     }
 
     pub(super) fn is_modified(&self) -> bool {
@@ -124,13 +118,13 @@ impl Draft {
 }
 
 impl Shell {
-    /// Returns the draft. It is fetched again, to include other users' commits, unless it is modified or the shell is
-    /// in configuration mode.
+    /// Whether `draft` must be kept rather than fetched again, which would include other users' commits.
+    pub(super) fn keeps(&self, draft: &Draft) -> bool {
+        draft.is_modified() || !self.context.is_empty()
+    }
+
     pub(super) async fn draft(&mut self) -> Result<&mut Draft, Failure> {
-        let kept = self
-            .draft
-            .take()
-            .filter(|draft| draft.is_modified() || !self.context.is_empty());
+        let kept = self.draft.take().filter(|draft| self.keeps(draft));
         let draft = match kept {
             Some(draft) => draft,
             None => Draft::fetch(&self.socket).await?,
@@ -156,28 +150,19 @@ impl Shell {
             ..it.clone()
         });
         let problems = config::Problems::from(without_positions.collect::<Vec<_>>());
+        let name = Path::new(CANDIDATE_NAME);
         if checked.is_err() {
             return Ok(validation_failure_output(
-                Path::new(CANDIDATE_NAME),
+                name,
                 &problems,
                 how.options.json,
             )?);
         }
-        let reply = send_commit(
-            CommitConfigRequest {
-                text,
-                base: Some(draft.base),
-                ..base_request(&how)
-            },
-            &how,
-        )
-        .await?;
-        let mut done = commit_output(
-            &reply,
-            CANDIDATE_NAME,
-            &how,
-            "Your changes are kept: run 'update' to merge them",
-        )?;
+        let mut request = base_request(&how);
+        (request.text, request.base) = (text, Some(draft.base));
+        let reply = send_commit(request, &how).await?;
+        let stale_hint = "Your changes are kept: run 'update' to merge them";
+        let mut done = commit_output(&reply, CANDIDATE_NAME, &how, stale_hint)?;
         if reply.outcome == "committed" {
             let candidate = draft.candidate.hidden();
             *draft = Draft {
@@ -187,7 +172,7 @@ impl Shell {
             };
         }
         if problems.warnings() > 0 {
-            done.page.err += &validate::text_report(Path::new(CANDIDATE_NAME), true, &problems);
+            done.page.err += &validate::text_report(name, true, &problems);
         }
         done.page.err += &other_warnings(&reply, problems.listed());
         Ok(done)
@@ -220,10 +205,8 @@ impl Shell {
             }
         }
         if winner.is_none() && !merged.conflicts.is_empty() {
-            let rows = merged
-                .conflicts
-                .into_iter()
-                .map(|it| [it.path, it.base, it.ours, it.theirs]);
+            let conflicts = merged.conflicts.into_iter();
+            let rows = conflicts.map(|it| [it.path, it.base, it.ours, it.theirs]);
             let table =
                 Table::with_rows(["Path", "Base", "Yours", "Running"], rows).render(Rows::All);
             return Err(command_error(format!(
@@ -244,11 +227,8 @@ impl Shell {
 
     pub(super) async fn compare(&mut self, words: &[String], options: RequestOptions) -> Outcome {
         let words: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
-        let words: Vec<_> = words
-            .iter()
-            .map(String::as_str)
-            .skip_while(|word| *word == "config")
-            .collect();
+        let words = words.iter().map(String::as_str);
+        let words: Vec<_> = words.skip_while(|word| *word == "config").collect();
         let revision = |word: &str| {
             word.parse().map_err(|_| {
                 command_error(
@@ -265,12 +245,8 @@ impl Shell {
             [old, new] => (revision(old)?, Some(revision(new)?)),
             _ => (revision("")?, None),
         };
-        Ok(configure(&ConfigureCommand::Compare {
-            old: Some(old),
-            new,
-            options,
-        })
-        .await?)
+        let old = Some(old);
+        Ok(configure(&ConfigureCommand::Compare { old, new, options }).await?)
     }
 
     pub(super) async fn export(&mut self, which: &str, file: &Path) -> Outcome {
@@ -284,8 +260,7 @@ impl Shell {
         } else {
             config::render(&tree)
         };
-        std::fs::write(file, text)
-            .map_err(|error| command_error(format!("cannot write {}: {error}", file.display())))?;
+        std::fs::write(file, text).map_err(|error| Failure::unwritable(file, &error))?;
         success_message(format!(
             "The {which} configuration was written to {}, without secrets.\n",
             file.display()

@@ -39,10 +39,8 @@ impl Shell {
             ["show", word, ..] if is_known(word) => (self.current_path(), 1, "candidate"),
             _ => return None,
         };
-        Some(
-            self.show_subtree(which, resolve_path(&from, words, first), line)
-                .await,
-        )
+        let found = resolve_path(&from, words, first);
+        Some(self.show_subtree(which, found, line).await)
     }
 
     /// Prints the subtree at `found` of the configuration `which`: running, candidate or generated.
@@ -80,15 +78,11 @@ impl Shell {
                 success_message(format_leaf_values(leaf, &tree.values(&path, leaf)))
             }
             PathEnd::List(list, _) => {
-                let entries = tree
-                    .keys(&path, list)
-                    .into_iter()
-                    .map(|keys| [vec![list.name.to_owned()], keys].concat());
-                success_message(
-                    entries
-                        .filter_map(|words| tree.render_at(&path.follow(&words).ok()?.path).ok())
-                        .collect::<String>(),
-                )
+                let entries = tree.keys(&path, list).into_iter();
+                let entries = entries.map(|keys| [vec![list.name.to_owned()], keys].concat());
+                let render =
+                    |words: Vec<String>| tree.render_at(&path.follow(&words).ok()?.path).ok();
+                success_message(entries.filter_map(render).collect::<String>())
             }
         }
     }
@@ -103,14 +97,11 @@ impl Shell {
         let ResolvedPath { path, end, used } = resolve_path(&from, words, first)?;
         let value = |what: &str| match words.get(used..).unwrap_or_default() {
             [value] => Ok(value.clone()),
-            [] => Err(PathError {
-                word: used,
-                reason: format!("missing value: {what}"),
-            }),
-            _ => Err(PathError {
-                word: used + 1,
-                reason: "expected one value; quote a value that contains spaces".to_owned(),
-            }),
+            [] => Err(error_at(used, format!("missing value: {what}"))),
+            _ => Err(error_at(
+                used + 1,
+                "expected one value; quote a value that contains spaces",
+            )),
         };
         match end {
             PathEnd::Leaf(leaf) => {
@@ -172,17 +163,14 @@ impl Shell {
         // the line.
         let mut found = self.resolve_operand(words)?;
         for keys in 1..=2 {
-            let shorter = self.resolve_operand(
-                words
-                    .get(..words.len().saturating_sub(keys))
-                    .unwrap_or_default(),
-            );
-            if let Some(reach) = shorter.ok().filter(|it| {
+            let before_keys = words.get(..words.len().saturating_sub(keys));
+            let shorter = self.resolve_operand(before_keys.unwrap_or_default());
+            if let Some(resolved) = shorter.ok().filter(|it| {
                 it.path.branch().keys.len() == keys
                     && it.used + keys == words.len()
                     && matches!(it.end, PathEnd::Block)
             }) {
-                found = reach;
+                found = resolved;
             }
         }
         let keys = parse_sibling_keys(&found, words, found.used)?;
@@ -229,10 +217,8 @@ impl Shell {
     }
 
     pub(super) fn up(&mut self) -> Outcome {
-        if let Some((here, depth)) = self
-            .context
-            .pop()
-            .and_then(|here| Some((here.clone(), here.steps().len().checked_sub(1)?)))
+        if let Some(here) = self.context.pop()
+            && let Some(depth) = here.steps().len().checked_sub(1)
         {
             self.context.retain(|entered| entered.steps().len() < depth);
             self.context.push(here.up_to(depth));
@@ -241,11 +227,8 @@ impl Shell {
     }
 
     pub(super) async fn apply(&mut self, edit: &Edit) -> Outcome {
-        self.draft()
-            .await?
-            .candidate
-            .apply(edit)
-            .map_err(command_error)?;
+        let draft = self.draft().await?;
+        draft.candidate.apply(edit).map_err(command_error)?;
         success_message("")
     }
 
@@ -269,15 +252,20 @@ pub(super) fn resolve_path(
     first: usize,
 ) -> Result<ResolvedPath, PathError> {
     match from.follow(words.get(first..).unwrap_or_default()) {
-        Ok(reach) => Ok(ResolvedPath {
-            used: reach.used + first,
-            ..reach
+        Ok(resolved) => Ok(ResolvedPath {
+            used: resolved.used + first,
+            ..resolved
         }),
         Err(error) => Err(PathError {
             word: error.word + first,
             ..error
         }),
     }
+}
+
+fn error_at(word: usize, reason: impl Into<String>) -> PathError {
+    let reason = reason.into();
+    PathError { word, reason }
 }
 
 fn expect_no_more_words(
@@ -289,11 +277,8 @@ fn expect_no_more_words(
     if used >= words.len() {
         return Ok(());
     }
-    let known: Vec<_> = path
-        .branch()
-        .words()
-        .filter(|_| matches!(end, PathEnd::Block))
-        .collect();
+    let is_block = matches!(end, PathEnd::Block);
+    let known: Vec<_> = path.branch().words().filter(|_| is_block).collect();
     Err(PathError::unknown(words, used, known))
 }
 
@@ -308,25 +293,25 @@ fn expect_block(
         PathEnd::Block => expect_no_more_words(path, end, words, used),
         PathEnd::List(list, keys) => {
             let key = list.keys.get(keys.len()).map_or("key", |key| key.name);
-            Err(PathError {
-                word: used,
-                reason: format!("the {key} of the {} is missing", list.name),
-            })
+            Err(error_at(
+                used,
+                format!("the {key} of the {} is missing", list.name),
+            ))
         }
-        PathEnd::Leaf(_) | PathEnd::Key(_) => Err(PathError {
-            word: used - 1,
-            reason: "expected a list entry, not a setting inside it".to_owned(),
-        }),
+        PathEnd::Leaf(_) | PathEnd::Key(_) => Err(error_at(
+            used - 1,
+            "expected a list entry, not a setting inside it",
+        )),
     }
 }
 
 fn expect_list_entry(found: &ResolvedPath) -> Result<(), PathError> {
     expect_block(&found.path, &found.end, &[], found.used)?;
     if found.path.branch().keys.is_empty() {
-        return Err(PathError {
-            word: found.used,
-            reason: "expected a list entry, such as: service web".to_owned(),
-        });
+        return Err(error_at(
+            found.used,
+            "expected a list entry, such as: service web",
+        ));
     }
     Ok(())
 }
@@ -338,16 +323,14 @@ fn parse_sibling_keys(
     first: usize,
 ) -> Result<Vec<String>, LineError> {
     expect_list_entry(found)?;
-    let (leaves, keys) = (
-        found.path.branch().keys,
-        words.get(first..).unwrap_or_default(),
-    );
+    let leaves = found.path.branch().keys;
+    let keys = words.get(first..).unwrap_or_default();
     if leaves.len() != keys.len() {
         let names: Vec<_> = leaves.iter().map(|leaf| leaf.name).collect();
-        return Err(PathError {
-            word: first,
-            reason: format!("expected the {} of the other entry", names.join(" and ")),
-        }
+        return Err(error_at(
+            first,
+            format!("expected the {} of the other entry", names.join(" and ")),
+        )
         .into());
     }
     for ((leaf, key), index) in leaves.iter().zip(keys).zip(first..) {
@@ -364,16 +347,9 @@ fn format_leaf_values(leaf: &Leaf, typed: &[String]) -> String {
     match (typed, leaf.default_value()) {
         ([], Some(default)) => format!("{}  {default}  # by default\n", leaf.name),
         ([], None) => format!("# {} is not set\n", leaf.name),
-        (typed, _) => typed
-            .iter()
-            .flat_map(|value| {
-                [
-                    leaf.name.to_owned(),
-                    "  ".into(),
-                    config::quote(value),
-                    "\n".into(),
-                ]
-            })
-            .collect(),
+        (values, _) => {
+            let line = |value: &String| format!("{}  {}\n", leaf.name, config::quote(value));
+            values.iter().map(line).collect()
+        }
     }
 }

@@ -7,8 +7,9 @@ use config::edit::PathError;
 use regex_lite::RegexBuilder;
 use serde_json::json;
 
-use super::{Outcome, command_error};
-use crate::configure::CommandResult;
+use super::Outcome;
+use crate::failure::Failure;
+use crate::show::CommandResult;
 
 /// The pipe commands that may follow `|`, each with its help text.
 pub(super) const PIPES: [(&str, &str); 11] = [
@@ -61,10 +62,8 @@ pub(super) type Segments = Vec<Vec<(String, usize)>>;
 pub(super) fn split_segments(text: &str) -> Result<Segments, (usize, String)> {
     let wide = |column: u32| usize::try_from(column).unwrap_or(usize::MAX);
     let words = config::split(text).map_err(|it| {
-        (
-            it.at.map_or(1, |at| wide(at.column)),
-            format!("{}; {}", it.reason, it.next_step),
-        )
+        let column = it.at.map_or(1, |at| wide(at.column));
+        (column, format!("{}; {}", it.reason, it.next_step))
     })?;
     let letters: Vec<_> = text.chars().collect();
     let (mut groups, mut group) = (Vec::new(), Vec::new());
@@ -104,17 +103,16 @@ impl Line {
         let mut pipes = Vec::new();
         for group in groups {
             let (words, columns): (Vec<_>, Vec<_>) = group.into_iter().unzip();
-            pipes.push(
-                Pipe::parse(&words)
-                    .map_err(|it| (columns.get(it.word).copied().unwrap_or(end), it.reason))?,
-            );
+            let locate = |it: PathError| (columns.get(it.word).copied().unwrap_or(end), it.reason);
+            pipes.push(Pipe::parse(&words).map_err(locate)?);
         }
-        if let [first, .., word, seconds] = words.as_slice()
-            && let (true, Some(pause)) = (
-                first.eq_ignore_ascii_case("show")
-                    && ["watch", "--watch", "repeat"].contains(&word.to_ascii_lowercase().as_str()),
-                parse_interval(seconds),
-            )
+        let is_show = words
+            .first()
+            .is_some_and(|it| it.eq_ignore_ascii_case("show"));
+        if let [_, .., word, seconds] = words.as_slice()
+            && is_show
+            && ["watch", "--watch", "repeat"].contains(&word.to_ascii_lowercase().as_str())
+            && let Some(pause) = parse_interval(seconds)
         {
             pipes.push(Pipe::Repeat(pause));
             words.truncate(words.len() - 2);
@@ -126,16 +124,9 @@ impl Line {
         if is_bare && words.len() > 1 && words.pop_if(|word| word == "--json").is_some() {
             pipes.insert(0, Pipe::Json);
         }
-        let repeats = pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_)));
-        if repeats
-            && words
-                .first()
-                .is_none_or(|first| !first.eq_ignore_ascii_case("show"))
-        {
-            return Err((
-                columns.first().copied().unwrap_or(1),
-                "only show can be repeated".to_owned(),
-            ));
+        if !is_show && pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_))) {
+            let column = columns.first().copied().unwrap_or(1);
+            return Err((column, "only show can be repeated".to_owned()));
         }
         columns.push(end);
         Ok(Self {
@@ -149,11 +140,8 @@ impl Line {
 
     /// The 1-based start column of the word at index `word`.
     pub(super) fn column(&self, word: usize) -> usize {
-        self.columns
-            .get(word)
-            .or(self.columns.last())
-            .copied()
-            .unwrap_or(1)
+        let column = self.columns.get(word).or(self.columns.last());
+        column.copied().unwrap_or(1)
     }
 
     pub(super) fn wants_json(&self) -> bool {
@@ -161,10 +149,8 @@ impl Line {
     }
 
     pub(super) fn uses_pager(&self) -> bool {
-        !self
-            .pipes
-            .iter()
-            .any(|pipe| matches!(pipe, Pipe::NoMore | Pipe::Repeat(_)))
+        let disables = |pipe: &Pipe| matches!(pipe, Pipe::NoMore | Pipe::Repeat(_));
+        !self.pipes.iter().any(disables)
     }
 
     pub(super) fn repeat_interval(&self) -> Option<Duration> {
@@ -206,9 +192,8 @@ impl Line {
                     .skip(lines().count().saturating_sub(*count))
                     .collect(),
                 Pipe::Save(file) => {
-                    std::fs::write(file, text).map_err(|error| {
-                        command_error(format!("cannot write {}: {error}", file.display()))
-                    })?;
+                    std::fs::write(file, text)
+                        .map_err(|error| Failure::unwritable(file, &error))?;
                     format!("Wrote {} lines to {}\n", lines().count(), file.display())
                 }
                 Pipe::Json | Pipe::NoMore | Pipe::Repeat(_) => continue,
@@ -231,11 +216,8 @@ fn without_prompt(text: &str) -> String {
 }
 
 fn parse_interval(seconds: &str) -> Option<Duration> {
-    seconds
-        .parse()
-        .ok()
-        .filter(|it| (1..=86_400).contains(it))
-        .map(Duration::from_secs)
+    let seconds = seconds.parse().ok().filter(|it| (1..=86_400).contains(it));
+    seconds.map(Duration::from_secs)
 }
 
 impl Pipe {
@@ -250,11 +232,8 @@ impl Pipe {
                 .map_err(|_| wrong("expected a number of lines"))
         };
         let name = words.first().map(|it| it.to_ascii_lowercase());
-        let plain: Vec<_> = name
-            .iter()
-            .chain(words.iter().skip(1))
-            .map(String::as_str)
-            .collect();
+        let plain = name.iter().chain(words.iter().skip(1));
+        let plain: Vec<_> = plain.map(String::as_str).collect();
         match plain.as_slice() {
             [name @ ("grep" | "match" | "except"), flags @ .., pattern]
                 if flags.iter().all(|it| ["-i", "-v"].contains(it)) =>
@@ -264,10 +243,8 @@ impl Pipe {
                     .build();
                 let pattern = pattern
                     .map_err(|error| wrong(&format!("invalid regular expression: {error}")))?;
-                Ok(Self::Filter(
-                    pattern,
-                    (*name == "except") == flags.contains(&"-v"),
-                ))
+                let wanted = (*name == "except") == flags.contains(&"-v");
+                Ok(Self::Filter(pattern, wanted))
             }
             ["count"] => Ok(Self::Count),
             ["json"] => Ok(Self::Json),
@@ -284,11 +261,7 @@ impl Pipe {
             [name, ..] if PIPES.iter().any(|(known, _)| known == name) => Err(wrong(&format!(
                 "{name} takes one argument; quote it if it contains spaces"
             ))),
-            _ => Err(PathError::unknown(
-                words,
-                0,
-                PIPES.iter().map(|(name, _)| *name),
-            )),
+            _ => Err(PathError::unknown(words, 0, PIPES.map(|(name, _)| name))),
         }
     }
 }

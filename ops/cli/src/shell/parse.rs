@@ -34,10 +34,7 @@ impl<'a> ParsedLine<'a> {
         for typed in words {
             let word = &it.keyword(typed).unwrap_or_else(|| typed.clone());
             let mut argument = word.clone();
-            let option = it
-                .command
-                .get_arguments()
-                .find(|arg| arg.get_long() == Some(word.trim_start_matches("--")));
+            let option = it.option(word);
             let inner = it.subcommand(word);
             if it.pending_option.take().is_some() {
                 // An option's value is passed on as typed.
@@ -56,26 +53,34 @@ impl<'a> ParsedLine<'a> {
         it
     }
 
+    /// The option that `word` names, with or without dashes.
+    fn option(&self, word: &str) -> Option<&'a Arg> {
+        let name = Some(word.trim_start_matches("--"));
+        self.command
+            .get_arguments()
+            .find(|it| it.get_long() == name)
+    }
+
+    fn next_positional(&self) -> Option<&'a Arg> {
+        self.command.get_positionals().nth(self.operands.len())
+    }
+
+    /// The next positional argument, or else the last one if it takes several values.
+    fn next_operand(&self) -> Option<&'a Arg> {
+        let last = self.command.get_positionals().last();
+        let repeated = last.filter(|it| matches!(it.get_action(), ArgAction::Append));
+        self.next_positional().or(repeated)
+    }
+
     /// Returns `word` in lower case if it is a keyword at this position. Where a name is allowed, the word keeps its
     /// case.
     fn keyword(&self, word: &str) -> Option<String> {
         let lower = Some(word.to_ascii_lowercase()).filter(|it| it != word)?;
-        let repeated = self
-            .command
-            .get_positionals()
-            .last()
-            .filter(|it| matches!(it.get_action(), ArgAction::Append));
-        let next = self
-            .pending_option
-            .or(self.command.get_positionals().nth(self.operands.len()))
-            .or(repeated);
+        let next = self.pending_option.or(self.next_operand());
         let choices = next.map(Arg::get_possible_values);
         let is_choice = choices.iter().flatten().any(|it| it.get_name() == lower);
         let may_be_name = self.pending_option.is_some() || choices.is_some_and(|it| it.is_empty());
-        let is_option = self
-            .command
-            .get_arguments()
-            .any(|it| it.get_long() == Some(lower.trim_start_matches("--")));
+        let is_option = self.option(&lower).is_some();
         (is_choice || !may_be_name && (is_option || self.subcommand(&lower).is_some()))
             .then_some(lower)
     }
@@ -104,12 +109,8 @@ impl<'a> ParsedLine<'a> {
     /// Whether `word` is the next operand even if an option has the same name, as `node` does.
     fn is_operand(&self, word: &str) -> bool {
         if self.command.get_name() != "stats" {
-            let next = self.command.get_positionals().nth(self.operands.len());
-            return next.is_some_and(|arg| {
-                arg.get_possible_values()
-                    .iter()
-                    .any(|value| value.get_name() == word)
-            });
+            let values = self.next_positional().map(Arg::get_possible_values);
+            return values.iter().flatten().any(|it| it.get_name() == word);
         }
         let (so_far, tables) = (self.operands.join("/"), Family::ALL.map(Family::table));
         let is_family = |path: &str| tables.iter().any(|it| it.path == path);
@@ -123,27 +124,14 @@ impl<'a> ParsedLine<'a> {
 
     /// Whether `word` is valid as the next operand: any word, unless the operand has a fixed list of values.
     fn accepts_operand(&self, word: &str) -> bool {
-        let several = self
-            .command
-            .get_positionals()
-            .last()
-            .filter(|it| matches!(it.get_action(), ArgAction::Append));
-        let values = self
-            .command
-            .get_positionals()
-            .nth(self.operands.len())
-            .or(several)
-            .map(Arg::get_possible_values);
+        let values = self.next_operand().map(Arg::get_possible_values);
         values.is_some_and(|values| {
             values.is_empty() || values.iter().any(|value| value.get_name() == word)
         })
     }
 
     pub(super) fn has_or_rejects_option(&self, option: &str) -> bool {
-        let is_known = self
-            .command
-            .get_arguments()
-            .any(|arg| arg.get_long() == option.strip_prefix("--"));
+        let is_known = self.option(option).is_some();
         !is_known || self.arguments.iter().any(|argument| argument == option)
     }
 
@@ -155,12 +143,8 @@ impl<'a> ParsedLine<'a> {
         error: &clap::Error,
     ) -> PathError {
         let unknown = |parsed: &ParsedLine<'_>, index| {
-            let known: Vec<_> = parsed
-                .completions()
-                .into_iter()
-                .map(|(word, _)| word)
-                .collect();
-            PathError::unknown(words, index, known.iter().map(String::as_str))
+            let known = parsed.completions();
+            PathError::unknown(words, index, known.iter().map(|(word, _)| word.as_str()))
         };
         let unexpected = words.iter().enumerate().find_map(|(index, word)| {
             let [before, with] = [index, index + 1]
@@ -187,19 +171,10 @@ impl<'a> ParsedLine<'a> {
             .rposition(|it| Some(it) == blamed.as_ref())
             .unwrap_or(words.len());
         let text = error.render().to_string();
-        let reason = text
-            .split("\n\n")
-            .next()
-            .unwrap_or_default()
-            .trim_start_matches("error: ");
-        PathError {
-            word,
-            reason: reason
-                .split_whitespace()
-                .collect::<Vec<_>>()
-                .join(" ")
-                .replace("--", ""),
-        }
+        let paragraph = text.split("\n\n").next().unwrap_or_default();
+        let reason = paragraph.trim_start_matches("error: ").split_whitespace();
+        let reason = reason.collect::<Vec<_>>().join(" ").replace("--", "");
+        PathError { word, reason }
     }
 
     /// The subcommands, values and options that may follow, each with its help text.
@@ -211,10 +186,8 @@ impl<'a> ParsedLine<'a> {
             let values = arg.get_possible_values().into_iter();
             let values: Vec<_> = values
                 .map(|it| {
-                    (
-                        it.get_name().to_owned(),
-                        help(it.get_help().or(arg.get_help())),
-                    )
+                    let text = help(it.get_help().or(arg.get_help()));
+                    (it.get_name().to_owned(), text)
                 })
                 .collect();
             let name = arg
@@ -230,17 +203,10 @@ impl<'a> ParsedLine<'a> {
         if let Some(option) = self.pending_option {
             return values(option);
         }
-        let inner = self
-            .command
-            .get_subcommands()
-            .filter(|_| self.operands.is_empty());
+        let inner = self.command.get_subcommands();
+        let inner = inner.filter(|_| self.operands.is_empty());
         let inner = inner.map(|it| (it.get_name().to_owned(), help(it.get_about())));
-        let operand = self
-            .command
-            .get_positionals()
-            .nth(self.operands.len())
-            .into_iter()
-            .flat_map(values);
+        let operand = self.next_positional().into_iter().flat_map(values);
         let options = self
             .command
             .get_arguments()

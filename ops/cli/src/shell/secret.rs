@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal as _};
 
 use config::edit::{Edit, Path, PathError};
-use config::schema::Leaf;
 use config::schema::access::{KEY_HASH, KEY_USER, PASSWORD_HASH, SCOPE};
 use crossterm::event::{KeyCode, KeyModifiers};
 
@@ -13,22 +12,15 @@ use crate::password;
 
 impl Shell {
     pub(super) async fn set_password(&mut self, user: String) -> Outcome {
-        let path = authority_path(&["access-management", "user", &user])?;
-        let hash = password::hash(&password::read_new(
-            &self.draft().await?.candidate,
-            read_hidden_line,
-        )?)?;
-        self.store_hash(
-            path,
-            &PASSWORD_HASH,
-            hash,
-            format!("The password of {user} is in the candidate.\n"),
-        )
-        .await
+        let path = access_path("user", &user)?;
+        let candidate = &self.draft().await?.candidate;
+        let hash = password::hash(&password::read_new(candidate, read_hidden_line)?)?;
+        self.apply(&Edit::Set(path, &PASSWORD_HASH, hash)).await?;
+        success_message(format!("The password of {user} is in the candidate.\n"))
     }
 
     pub(super) async fn create_key(&mut self, name: String) -> Outcome {
-        let path = authority_path(&["access-management", "api-key", &name])?;
+        let path = access_path("api-key", &name)?;
         let (key, hash) = access::new_key(&rand::random());
         let candidate = &self.draft().await?.candidate;
         let missing = [&KEY_USER, &SCOPE]
@@ -41,32 +33,16 @@ impl Shell {
             format!("Set its {}, then commit:\n  {path}", missing.join(" and "))
         };
         let text = format!("{key}\nSave this key: it cannot be shown again. {next}\n");
-        self.store_hash(path, &KEY_HASH, hash, text).await
-    }
-
-    async fn store_hash(
-        &mut self,
-        path: Path,
-        leaf: &'static Leaf,
-        hash: String,
-        text: String,
-    ) -> Outcome {
-        self.apply(&Edit::Set(path, leaf, hash)).await?;
+        self.apply(&Edit::Set(path, &KEY_HASH, hash)).await?;
         success_message(text)
     }
 }
 
-/// The path of the block `words` under `authority`. An error points to the third word of the line, which is the name.
-fn authority_path(words: &[&str]) -> Result<Path, LineError> {
-    let words: Vec<_> = ["authority"]
-        .iter()
-        .chain(words)
-        .map(ToString::to_string)
-        .collect();
-    let reach = Path::default().follow(&words);
-    Ok(reach
-        .map_err(|misread| PathError { word: 2, ..misread })?
-        .path)
+/// The path of an entry in `access-management`. An error points to the third word of the line, which is the name.
+fn access_path(list: &str, name: &str) -> Result<Path, LineError> {
+    let words = ["authority", "access-management", list, name].map(str::to_owned);
+    let resolved = Path::default().follow(&words);
+    Ok(resolved.map_err(|it| PathError { word: 2, ..it })?.path)
 }
 
 /// Prompts for a line without echo. If standard input is not a terminal, reads its next line.
@@ -87,7 +63,7 @@ pub(crate) fn read_hidden_line(prompt: &str) -> io::Result<String> {
             KeyCode::Char(_) if key.modifiers.contains(KeyModifiers::CONTROL) => {
                 break Err(io::Error::other("no password was typed"));
             }
-            KeyCode::Char(message) => typed.push(message),
+            KeyCode::Char(c) => typed.push(c),
             KeyCode::Backspace => drop(typed.pop()),
             _ => {}
         }

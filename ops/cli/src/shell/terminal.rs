@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use super::Shell;
 use super::complete::CompletionContext;
 use super::line::Line;
 use crate::failure::Failure;
+use crate::regular_file::create_private;
 use crate::render::{fit_to_width, printable};
 use crate::show::{Page, clear_screen, print};
 
@@ -59,18 +59,14 @@ pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
 }
 
 async fn execute_and_print(shell: &mut Shell, text: &str) -> Result<(), Failure> {
-    let (line, done) = (
-        Line::parse(text).unwrap_or_default(),
-        shell.execute(text).await,
-    );
+    let line = Line::parse(text).unwrap_or_default();
+    let done = shell.execute(text).await;
     if line.uses_pager() {
         return print_paged(&done.page);
     }
     print(&done.page)?;
-    match line
-        .repeat_interval()
-        .filter(|_| done.exit != super::EXIT_USAGE)
-    {
+    let pause = line.repeat_interval();
+    match pause.filter(|_| done.exit != super::EXIT_USAGE) {
         Some(pause) => repeat(shell, text, pause).await,
         None => Ok(()),
     }
@@ -131,10 +127,7 @@ fn print_paged(page: &Page) -> Result<(), Failure> {
         writeln!(out, "{line}")?;
         rows_left = rows_left.saturating_sub(height);
     }
-    print(&Page {
-        out: String::new(),
-        err: page.err.clone(),
-    })
+    print(&Page::stderr(page.err.clone()))
 }
 
 /// Guard that keeps the terminal in raw mode (unbuffered input, no echo) until it is dropped.
@@ -167,20 +160,14 @@ impl Completer for CompletionContext {
         // The editor calls this on the runtime's thread, where `block_on` cannot be nested, so use a new thread and
         // runtime.
         let fetch = || {
-            Some(
-                tokio::runtime::Builder::new_current_thread()
-                    .enable_all()
-                    .build()
-                    .ok()?
-                    .block_on(self.completions(text)),
-            )
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let runtime = builder.enable_all().build().ok()?;
+            Some(runtime.block_on(self.completions(text)))
         };
-        let offers = std::thread::scope(|scope| scope.spawn(fetch).join())
-            .ok()
-            .flatten()
-            .unwrap_or_default();
+        let offers = std::thread::scope(|scope| scope.spawn(fetch).join());
+        let offers = offers.ok().flatten().unwrap_or_default();
         let start = text
-            .trim_end_matches(|message: char| !message.is_whitespace() && message != '|')
+            .trim_end_matches(|c: char| !c.is_whitespace() && c != '|')
             .len();
         let suggestion = |(word, help): (String, String)| Suggestion {
             value: config::quote(&word),
@@ -246,15 +233,7 @@ impl History {
         self.lines.push(line.to_owned());
         self.lines
             .drain(..self.lines.len().saturating_sub(MAX_HISTORY_LINES));
-        let open = |file| {
-            std::fs::File::options()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(file)
-                .ok()
-        };
+        let open = |file: &PathBuf| create_private(file).ok();
         if let Some(mut file) = self.file.as_ref().and_then(open) {
             let _best_effort = writeln!(file, "{}", self.lines.join("\n"));
         }

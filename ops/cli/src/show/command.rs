@@ -353,32 +353,24 @@ impl ShowCommand {
                 }
             },
             Self::DeviceInterface(args) => {
-                let (name, part) = (
-                    args.name.as_ref(),
-                    if args.part.is_some() {
-                        view::device_summary
-                    } else {
-                        view::devices
-                    },
-                );
+                let part = if args.part.is_some() {
+                    view::device_summary
+                } else {
+                    view::devices
+                };
                 let reply = query.client.call(ShowInterfacesRequest {}).await?;
-                query.format(&PartialView(view::filter_by_device(reply, name)?, part))
+                let reply = view::filter_by_device(reply, args.name.as_ref())?;
+                query.format(&PartialView(reply, part))
             }
             Self::NetworkInterface(_) => {
                 query
                     .show_as(ShowInterfacesRequest {}, view::network_interfaces)
                     .await
             }
-            Self::Sessions(
-                args @ SessionsArgs {
-                    by_id: Some(id), ..
-                },
-            ) => {
+            Self::Sessions(args) if let Some(id) = &args.by_id => {
                 let reply = query.client.call(requests::sessions(args)).await?;
-                query.format(&PartialView(
-                    view::require_session(reply, id)?,
-                    view::one_session,
-                ))
+                let reply = view::require_session(reply, id)?;
+                query.format(&PartialView(reply, view::one_session))
             }
             Self::Ha(args) => match &args.view {
                 None => query.show(ShowHaRequest {}).await,

@@ -44,10 +44,8 @@ pub(super) fn config(args: &ConfigArgs) -> ShowConfigRequest {
 }
 
 pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
-    let (top_bandwidth, limit) = (
-        args.part.as_deref() == Some("top"),
-        args.options.rows.limit(),
-    );
+    let top_bandwidth = args.part.as_deref() == Some("top");
+    let limit = args.options.rows.limit();
     ShowSessionsRequest {
         limit: if top_bandwidth && !(1..MAX_TOP_SESSIONS).contains(&limit) {
             MAX_TOP_SESSIONS

@@ -3,7 +3,7 @@
 use proto::ops::{Event, Interface, Processor};
 
 use super::{NodeSample, Sample};
-use crate::render::{UNKNOWN, format_timestamp, micros, or_unknown};
+use crate::render::{format_timestamp, micros, or_unknown};
 use crate::view::format_metric_value;
 
 /// Renders the lines for a terminal of the given size, with `footer` last. Content that does not fit is omitted,
@@ -14,10 +14,7 @@ pub(super) fn draw(
     (columns, rows): (u16, u16),
     footer: &str,
 ) -> Vec<String> {
-    let (width, height) = (
-        usize::from(columns).saturating_sub(1),
-        usize::from(rows).saturating_sub(1),
-    );
+    let [width, height] = [columns, rows].map(|it| usize::from(it).saturating_sub(1));
     let rule = |title: &str| format!("{:─<width$}", format!("── {title} "));
     let mut lines = header_lines(sample, width);
     let half = width / 2;
@@ -28,33 +25,20 @@ pub(super) fn draw(
             before.and_then(|before| before.nodes.iter().find(|it| it.ha.node == node.ha.node));
         node_pane(node, earlier, half.saturating_sub(1), threads)
     });
-    let silent = sample
-        .silent
-        .iter()
-        .map(|name| format!("── {name}: DOES NOT ANSWER"));
-    let (left, right) = (
-        panes.next().unwrap_or_default(),
-        panes.next().unwrap_or_else(|| silent.collect()),
-    );
+    let silent = sample.silent.iter();
+    let silent = silent.map(|name| format!("── {name}: DOES NOT ANSWER"));
+    let left = panes.next().unwrap_or_default();
+    let right = panes.next().unwrap_or_else(|| silent.collect());
     for row in 0..left.len().max(right.len()) {
         let [left, right] = [&left, &right].map(|pane| pane.get(row).map_or("", String::as_str));
-        lines.push(format!(
-            "{:<half$} {right}",
-            truncate(left, half.saturating_sub(1))
-        ));
+        let left = truncate(left, half.saturating_sub(1));
+        lines.push(format!("{left:<half$} {right}"));
     }
-    lines.push(rule(&format!(
-        "Alarms: {}, and {} shelved",
-        sample.alarms.alarms.len(),
-        sample.alarms.shelved
-    )));
-    lines.extend(
-        sample
-            .alarms
-            .alarms
-            .iter()
-            .map(|it| format!("{:<8} {} {}", it.severity, it.source, it.message)),
-    );
+    let (count, shelved) = (sample.alarms.alarms.len(), sample.alarms.shelved);
+    lines.push(rule(&format!("Alarms: {count}, and {shelved} shelved")));
+    for it in &sample.alarms.alarms {
+        lines.push(format!("{:<8} {} {}", it.severity, it.source, it.message));
+    }
     lines.push(rule("Events, newest first"));
     lines.extend(sample.events.events.iter().rev().map(event_line));
     lines.resize(height, String::new());
@@ -74,23 +58,16 @@ fn event_line(event: &Event) -> String {
 }
 
 fn header_lines(sample: &Sample, width: usize) -> Vec<String> {
-    let verdict = format!("{}: {}", sample.ha.router, sample.ha.verdict.to_uppercase());
-    let clock = format!(
-        "{} UTC at {}",
-        format_timestamp(sample.ha.unix_ms),
-        sample.ha.node
-    );
-    let links = sample.ha.links.iter().map(|it| {
-        format!(
-            "{} {} {}",
-            it.name,
-            it.state,
-            or_unknown(it.rtt_us.map(micros))
-        )
+    let ha = &sample.ha;
+    let verdict = format!("{}: {}", ha.router, ha.verdict.to_uppercase());
+    let clock = format!("{} UTC at {}", format_timestamp(ha.unix_ms), ha.node);
+    let links = ha.links.iter().map(|it| {
+        let rtt = or_unknown(it.rtt_us.map(micros));
+        format!("{} {} {rtt}", it.name, it.state)
     });
     vec![
         format!("{verdict}{clock:>0$}", width.saturating_sub(verdict.len())),
-        sample.ha.checks.first().map_or_else(
+        ha.checks.first().map_or_else(
             || "The pair can tolerate the failure of either node.".to_owned(),
             |worst| worst.found.clone(),
         ),
@@ -105,19 +82,12 @@ fn node_pane(
     threads: usize,
 ) -> Vec<String> {
     let stat = |name| {
-        or_unknown(
-            node.sessions
-                .stats
-                .iter()
-                .find(|it| it.metric == name)
-                .map(|it| format_metric_value(it.value.round())),
-        )
+        let stat = node.sessions.stats.iter().find(|it| it.metric == name);
+        or_unknown(stat.map(|it| format_metric_value(it.value.round())))
     };
+    let title = format!("── {}: {} ", node.ha.node, node.ha.role);
     let mut lines = vec![
-        format!(
-            "{:─<width$}",
-            format!("── {}: {} ", node.ha.node, node.ha.role)
-        ),
+        format!("{title:─<width$}"),
         format!(
             "Sessions {}  +{}/s  lag {} ms",
             stat("session-count"),
@@ -126,18 +96,12 @@ fn node_pane(
         ),
     ];
     let all = &node.processors.processors;
-    lines.extend(
-        all.iter()
-            .take(threads)
-            .map(|it| thread_load_line(it, width)),
-    );
-    lines.extend((all.len() > threads).then(|| {
-        format!(
-            "{} more; all average {:.0} %",
-            all.len() - threads,
-            node.processors.average_percent
-        )
-    }));
+    let shown = all.iter().take(threads);
+    lines.extend(shown.map(|it| thread_load_line(it, width)));
+    if all.len() > threads {
+        let (more, average) = (all.len() - threads, node.processors.average_percent);
+        lines.push(format!("{more} more; all average {average:.0} %"));
+    }
     let name = width.saturating_sub(30).clamp(8, 15);
     lines.push(format!(
         "{:<name$} Link {:>8} {:>8} {:>6}",
@@ -147,10 +111,8 @@ fn node_pane(
         let rate = |bytes: fn(&Interface) -> &String| {
             let earlier = &earlier?.interfaces;
             let then = earlier.interfaces.iter().find(|it| it.name == now.name)?;
-            let more = bytes(now)
-                .parse::<u64>()
-                .ok()?
-                .checked_sub(bytes(then).parse().ok()?)?;
+            let total: u64 = bytes(now).parse().ok()?;
+            let more = total.checked_sub(bytes(then).parse().ok()?)?;
             more.saturating_mul(8_000)
                 .checked_div(node.interfaces.unix_ms.saturating_sub(earlier.unix_ms))
                 .map(abbreviate_count)
@@ -173,18 +135,14 @@ fn thread_load_line(processor: &Processor, width: usize) -> String {
     let usage = processor.utilization_percent.unwrap_or_default();
     let cell = |index: u32| {
         let [from, to] = [index, index + 1].map(|edge| f64::from(edge) * 100.0 / f64::from(cells));
-        match (
-            usage > from,
-            (from..to).contains(&processor.peak_percent.min(99.9)),
-        ) {
+        let has_peak = (from..to).contains(&processor.peak_percent.min(99.9));
+        match (usage > from, has_peak) {
             (true, _) => '#',
             (false, true) => '|',
             (false, false) => ' ',
         }
     };
-    let percent = processor
-        .utilization_percent
-        .map_or_else(|| UNKNOWN.to_owned(), |it| format!("{it:.0}"));
+    let percent = or_unknown(processor.utilization_percent.map(|it| format!("{it:.0}")));
     let number = processor.thread.rsplit('-').next().unwrap_or_default();
     format!(
         "{number} [{}] {percent:>3} %  queue {}",

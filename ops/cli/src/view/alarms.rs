@@ -3,7 +3,7 @@
 use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
 
 use crate::args::Rows;
-use crate::render::{Table, format_timestamp, render};
+use crate::render::{Columns, format_timestamp, render};
 use crate::view::{View, ViewOptions};
 
 /// The width at which messages in tables are wrapped.
@@ -11,16 +11,8 @@ const MESSAGE_WIDTH: usize = 64;
 
 pub(crate) fn alarms(reply: &AlarmsReply, options: ViewOptions) -> String {
     let row = |it: &Alarm| {
-        let seen = it
-            .acknowledged_by
-            .as_ref()
-            .map(|by| format!("\nacknowledged by {by}"))
-            .unwrap_or_default();
-        let cause = it
-            .caused_by
-            .as_ref()
-            .map(|id| format!("caused by {id}: "))
-            .unwrap_or_default();
+        let seen = affixed("\nacknowledged by ", it.acknowledged_by.as_ref(), "");
+        let cause = affixed("caused by ", it.caused_by.as_ref(), ": ");
         let cells = [
             &it.id,
             &format_timestamp(it.at_unix_ms),
@@ -29,75 +21,44 @@ pub(crate) fn alarms(reply: &AlarmsReply, options: ViewOptions) -> String {
             &it.category,
             &(wrap_message(&(cause + &it.message)) + &seen),
         ];
-        cells
-            .into_iter()
-            .chain(&it.shelved)
-            .cloned()
-            .collect::<Vec<_>>()
+        cells.into_iter().chain(&it.shelved).cloned().collect()
     };
-    let mut rows = Vec::new();
+    let mut rows: Vec<Vec<String>> = Vec::new();
     for cause in reply.alarms.iter().filter(|it| it.caused_by.is_none()) {
         rows.push(row(cause));
-        rows.extend(
-            reply
-                .alarms
-                .iter()
-                .filter(|it| it.caused_by.as_ref() == Some(&cause.id))
-                .map(row),
-        );
+        let is_effect = |it: &&Alarm| it.caused_by.as_ref() == Some(&cause.id);
+        rows.extend(reply.alarms.iter().filter(is_effect).map(row));
     }
-    let reason = reply
-        .alarms
-        .iter()
-        .any(|it| it.shelved.is_some())
-        .then_some("Reason");
-    let titles: Vec<_> = ["ID", "Time", "Severity", "Source", "Category", "Message"]
-        .into_iter()
-        .chain(reason)
-        .collect();
-    let table = render(
-        &titles,
-        &rows.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-        options.rows,
-    );
+    let mut titles = vec!["ID", "Time", "Severity", "Source", "Category", "Message"];
+    if reply.alarms.iter().any(|it| it.shelved.is_some()) {
+        titles.push("Reason");
+    }
+    let table = render(&titles, &rows, options.rows);
     format!("{table}\nThere are {} shelved alarms\n", reply.shelved)
 }
 
 pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
     let block = |it: &Alarm| {
+        let alarm = format!("{} ({}, {})", it.kind, it.severity, it.category);
+        let source = format!("{}, seen by {}", it.source, it.seen_by.join(" and "));
+        let by = it.acknowledged_by.as_ref();
+        let acknowledged = by.map(|by| format!("by {by}  {}", it.comment));
         let lines = [
             ("ID", Some(it.id.clone())),
             ("Since", Some(format_timestamp(it.at_unix_ms))),
-            (
-                "Alarm",
-                Some(format!("{} ({}, {})", it.kind, it.severity, it.category)),
-            ),
-            (
-                "Source",
-                Some(format!(
-                    "{}, seen by {}",
-                    it.source,
-                    it.seen_by.join(" and ")
-                )),
-            ),
+            ("Alarm", Some(alarm)),
+            ("Source", Some(source)),
             ("Message", Some(it.message.clone())),
             ("Cause", Some(it.cause.clone())),
             ("Caused by", it.caused_by.clone()),
             ("Impact", Some(it.impact.clone())),
             ("Next step", Some(it.next_step.clone())),
-            (
-                "Acknowledged",
-                it.acknowledged_by
-                    .as_ref()
-                    .map(|by| format!("by {by}  {}", it.comment)),
-            ),
+            ("Acknowledged", acknowledged),
             ("Shelved", it.shelved.clone()),
         ];
         let line = |(name, text): (&str, Option<String>)| {
-            Some(format!(
-                " {name:<14}{}\n",
-                wrap_message(&text?).replace('\n', &format!("\n{:15}", ""))
-            ))
+            let text = wrap_message(&text?).replace('\n', &format!("\n{:15}", ""));
+            Some(format!(" {name:<14}{text}\n"))
         };
         lines.into_iter().filter_map(line).collect::<String>()
     };
@@ -105,68 +66,39 @@ pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
 }
 
 pub(crate) fn events(reply: &EventsReply, _: ViewOptions) -> String {
-    let row = |it: &Event| {
-        let change = it
-            .change
-            .as_ref()
-            .map(|change| format!("{}: ", change.to_uppercase()))
-            .unwrap_or_default();
-        let by = it
-            .by
-            .as_ref()
-            .map(|by| format!("{by}: "))
-            .unwrap_or_default();
-        let message = wrap_message(&format!("{by}{change}{}", it.message));
-        [
-            it.sequence.to_string(),
-            format_timestamp(it.at_unix_ms),
-            it.node.clone(),
-            it.topic.clone(),
-            it.severity.clone(),
-            message,
-        ]
+    let message = |it: &Event| {
+        let change = affixed("", it.change.as_ref(), ": ").to_uppercase();
+        let by = affixed("", it.by.as_ref(), ": ");
+        wrap_message(&format!("{by}{change}{}", it.message))
     };
-    let titles = ["Sequence", "Time", "Node", "Topic", "Severity", "Message"];
-    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All)
-        + &truncation_note(reply)
+    let table = Columns::of(&reply.events)
+        .column("Sequence", |it| it.sequence)
+        .column("Time", |it| format_timestamp(it.at_unix_ms))
+        .column("Node", |it| &it.node)
+        .column("Topic", |it| &it.topic)
+        .column("Severity", |it| &it.severity)
+        .column("Message", message);
+    table.render(Rows::All) + &truncation_note(reply)
 }
 
 pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
-    let row = |it: &Event| {
-        let [change, source, category, shelved] =
-            [&it.change, &it.source, &it.category, &it.shelved]
-                .map(|it| it.clone().unwrap_or_default());
-        let by = it
-            .by
-            .as_ref()
-            .map(|by| format!("\nby {by}"))
-            .unwrap_or_default();
-        let message = wrap_message(&it.message) + &by;
-        [
-            reply.router.clone(),
-            it.node.clone(),
-            change,
-            format_timestamp(it.at_unix_ms),
-            it.severity.clone(),
-            source,
-            category,
-            message,
-            shelved,
-        ]
-    };
-    let titles = [
-        "Router",
-        "Node",
-        "Event Type",
-        "Time",
-        "Severity",
-        "Source",
-        "Category",
-        "Message",
-        "Shelved Status",
-    ];
-    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All)
-        + &truncation_note(reply)
+    let message = |it: &Event| wrap_message(&it.message) + &affixed("\nby ", it.by.as_ref(), "");
+    let table = Columns::of(&reply.events)
+        .column("Router", |_| &reply.router)
+        .column("Node", |it| &it.node)
+        .column("Event Type", |it| it.change.as_deref().unwrap_or(""))
+        .column("Time", |it| format_timestamp(it.at_unix_ms))
+        .column("Severity", |it| &it.severity)
+        .column("Source", |it| it.source.as_deref().unwrap_or(""))
+        .column("Category", |it| it.category.as_deref().unwrap_or(""))
+        .column("Message", message)
+        .column("Shelved Status", |it| it.shelved.as_deref().unwrap_or(""));
+    table.render(Rows::All) + &truncation_note(reply)
+}
+
+/// `text` between `prefix` and `suffix`, or nothing without a text.
+fn affixed(prefix: &str, text: Option<&String>, suffix: &str) -> String {
+    text.map_or_else(String::new, |text| format!("{prefix}{text}{suffix}"))
 }
 
 impl View for AcknowledgeAlarmsReply {
@@ -193,10 +125,8 @@ fn truncation_note(reply: &EventsReply) -> String {
 fn wrap_message(text: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
-        match lines
-            .last_mut()
-            .filter(|line| line.chars().count() + word.chars().count() < MESSAGE_WIDTH)
-        {
+        let has_room = |line: &str| line.chars().count() + word.chars().count() < MESSAGE_WIDTH;
+        match lines.last_mut().filter(|line| has_room(line)) {
             Some(line) => line.extend([" ", word]),
             None => lines.push(word.to_owned()),
         }

@@ -3,11 +3,11 @@
 use core::fmt::Write as _;
 
 use proto::ops::{
-    CommitConfigReply, CompareConfigReply, ConfigChange, ConfigCommit, ConfigConflict,
-    ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
+    CommitConfigReply, CompareConfigReply, ConfigChange, ConfigConflict, ConfigHistoryReply,
+    ConfigVersion, ConfirmConfigReply,
 };
 
-use crate::render::{Table, date_line, format_timestamp};
+use crate::render::{Columns, Table, date_line, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for CommitConfigReply {
@@ -92,39 +92,25 @@ impl View for CompareConfigReply {
 
 impl View for ConfigHistoryReply {
     fn body(&self, options: ViewOptions) -> String {
-        let row = |(back, it): (usize, &ConfigVersion)| {
-            let until = it
-                .confirm_by_unix_ms
-                .map(|until| format!("until {}", format_timestamp(until)));
-            let trial = until.or_else(|| it.trial.clone()).unwrap_or_default();
-            [
-                back.to_string(),
-                it.revision.to_string(),
-                format_timestamp(it.at_unix_ms),
-                it.author.clone(),
-                trial,
-                it.comment.clone(),
-            ]
+        let confirmation = |it: &ConfigVersion| match it.confirm_by_unix_ms {
+            Some(until) => format!("until {}", format_timestamp(until)),
+            None => it.trial.clone().unwrap_or_default(),
         };
-        let titles = [
-            "Back",
-            "Revision",
-            "Committed",
-            "Author",
-            "Confirmation",
-            "Comment",
-        ];
-        Table::with_rows(titles, self.commits.iter().enumerate().map(row)).render(options.rows)
+        Columns::of(self.commits.iter().enumerate())
+            .column("Back", |(back, _)| back)
+            .column("Revision", |(_, it)| it.revision)
+            .column("Committed", |(_, it)| format_timestamp(it.at_unix_ms))
+            .column("Author", |(_, it)| &it.author)
+            .column("Confirmation", |(_, it)| confirmation(it))
+            .column("Comment", |(_, it)| &it.comment)
+            .render(options.rows)
     }
 }
 
 /// Formats a commit's changes, access difference and impact, and the notes on nodes that did not validate it.
 fn preview(reply: &CommitConfigReply) -> String {
-    let sentences = reply
-        .impact
-        .iter()
-        .chain(&reply.unchecked)
-        .flat_map(|sentence| [sentence, "\n"]);
+    let sentences = reply.impact.iter().chain(&reply.unchecked);
+    let sentences = sentences.flat_map(|sentence| [sentence, "\n"]);
     changes(reply, "Changes") + &access_changes(&reply.access, "") + &sentences.collect::<String>()
 }
 
@@ -147,16 +133,10 @@ fn changes(reply: &CommitConfigReply, title: &str) -> String {
         "none" => format!("  {}\n", it.line),
         disturbs => format!("  {}  # impact: {disturbs}\n", it.line),
     };
-    let more = reply
-        .change_count
-        .checked_sub(MAX_SHOWN_CHANGES.into())
-        .filter(|more| *more > 0);
-    let lines = reply
-        .changes
-        .iter()
-        .take(MAX_SHOWN_CHANGES.into())
-        .map(line)
-        .chain(more.map(|more| format!("  … and {more} more\n")));
+    let more = reply.change_count.saturating_sub(MAX_SHOWN_CHANGES.into());
+    let more = (more > 0).then(|| format!("  … and {more} more\n"));
+    let shown = reply.changes.iter().take(MAX_SHOWN_CHANGES.into());
+    let lines = shown.map(line).chain(more);
     format!("{title}:\n{}", lines.collect::<String>())
 }
 
@@ -165,14 +145,9 @@ fn conflicts(reply: &CommitConfigReply, options: ViewOptions) -> String {
         return String::new();
     }
     let row = |it: &ConfigConflict| [&it.path, &it.base, &it.yours, &it.running].map(Clone::clone);
-    let table = Table::with_rows(
-        ["Path", "Base", "Yours", "Running"],
-        reply.conflicts.iter().map(row),
-    );
-    format!(
-        "Conflicts with your changes:\n{}",
-        table.render(options.rows)
-    )
+    let titles = ["Path", "Base", "Yours", "Running"];
+    let table = Table::with_rows(titles, reply.conflicts.iter().map(row)).render(options.rows);
+    format!("Conflicts with your changes:\n{table}")
 }
 
 /// Lists the commits made since the base revision of a stale commit.
@@ -180,8 +155,11 @@ fn committed_since(reply: &CommitConfigReply, options: ViewOptions) -> String {
     let Some(first) = reply.since.first() else {
         return format!("There is no configuration {} yet.\n", reply.base);
     };
-    let titles = ["Revision", "Author", "Committed"];
-    let table = Table::with_rows(titles, reply.since.iter().map(row)).render(options.rows);
+    let table = Columns::of(&reply.since)
+        .column("Revision", |it| it.revision)
+        .column("Author", |it| &it.author)
+        .column("Committed", |it| date_line(it.at_unix_ms))
+        .render(options.rows);
     let forgotten = first.revision.saturating_sub(reply.base).saturating_sub(1);
     let note = if forgotten > 0 {
         format!("{forgotten} earlier commits are no longer retained.\n")
@@ -192,12 +170,4 @@ fn committed_since(reply: &CommitConfigReply, options: ViewOptions) -> String {
         "Committed since configuration {}:\n{table}{note}",
         reply.base
     )
-}
-
-fn row(commit: &ConfigCommit) -> [String; 3] {
-    [
-        commit.revision.to_string(),
-        commit.author.clone(),
-        date_line(commit.at_unix_ms),
-    ]
 }

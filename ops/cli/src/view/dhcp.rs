@@ -2,16 +2,14 @@
 
 use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
 
-use crate::render::{Table, format_timestamp};
+use crate::args::Rows;
+use crate::render::{Columns, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for DhcpReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let mut lines: Vec<_> = self
-            .faults
-            .iter()
-            .map(|fault| format!("Fault: {fault}\n"))
-            .collect();
+    fn body(&self, options: ViewOptions) -> String {
+        let faults = self.faults.iter().map(|fault| format!("Fault: {fault}\n"));
+        let mut lines: Vec<_> = faults.collect();
         match self.replicated {
             Some(true) => lines.push("Leases are replicated to the other node.\n".to_owned()),
             Some(false) => lines.push(
@@ -21,90 +19,60 @@ impl View for DhcpReply {
             None => {}
         }
         if !self.resolvers.is_empty() {
-            lines.push(format!(
-                "Upstream resolvers: {}\n",
-                self.resolvers.join(", ")
-            ));
+            let resolvers = self.resolvers.join(", ");
+            lines.push(format!("Upstream resolvers: {resolvers}\n"));
         }
         let mut parts = vec![lines.concat()];
         if self.interfaces.is_empty() {
             parts.push("No interface has a DHCP server, relay or client.\n".to_owned());
         } else {
-            let titles = [
-                "Interface",
-                "Mode",
-                "Pool Use",
-                "Received",
-                "Sent",
-                "Ignored",
-            ];
-            parts.push(
-                Table::with_rows(titles, self.interfaces.iter().map(interface)).render(look.rows),
-            );
+            parts.push(interfaces(&self.interfaces, options.rows));
         }
         if !self.clients.is_empty() {
-            let titles = [
-                "Client",
-                "State",
-                "Address",
-                "Gateway",
-                "Server",
-                "Expires (UTC)",
-            ];
-            parts.push(Table::with_rows(titles, self.clients.iter().map(client)).render(look.rows));
+            parts.push(clients(&self.clients, options.rows));
         }
         if !self.leases.is_empty() {
-            let titles = [
-                "Interface",
-                "Address",
-                "MAC Address",
-                "Host Name",
-                "Kind",
-                "Expires (UTC)",
-            ];
-            parts.push(Table::with_rows(titles, self.leases.iter().map(lease)).render(look.rows));
+            parts.push(leases(&self.leases, options.rows));
         }
         parts.retain(|part| !part.is_empty());
         parts.join("\n")
     }
 }
 
-fn interface(it: &DhcpInterface) -> [String; 6] {
-    let pool = it
-        .pool_used
-        .zip(it.pool_size)
-        .map(|(used, size)| format!("{used} of {size}"));
-    [
-        it.interface.clone(),
-        it.mode.clone(),
-        pool.unwrap_or_default(),
-        it.received.to_string(),
-        it.sent.to_string(),
-        it.ignored.to_string(),
-    ]
+fn interfaces(all: &[DhcpInterface], rows: Rows) -> String {
+    let pool_use = |it: &DhcpInterface| match it.pool_used.zip(it.pool_size) {
+        Some((used, size)) => format!("{used} of {size}"),
+        None => String::new(),
+    };
+    Columns::of(all)
+        .column("Interface", |it| &it.interface)
+        .column("Mode", |it| &it.mode)
+        .column("Pool Use", pool_use)
+        .column("Received", |it| it.received)
+        .column("Sent", |it| it.sent)
+        .column("Ignored", |it| it.ignored)
+        .render(rows)
 }
 
-fn client(it: &DhcpClient) -> [String; 6] {
-    let expires = it.expires_unix_ms.map(format_timestamp).unwrap_or_default();
-    [
-        it.interface.as_str(),
-        &it.state,
-        it.address(),
-        it.gateway(),
-        it.server(),
-        &expires,
-    ]
-    .map(str::to_owned)
+fn clients(all: &[DhcpClient], rows: Rows) -> String {
+    let expiry = |it: &DhcpClient| it.expires_unix_ms.map(format_timestamp).unwrap_or_default();
+    Columns::of(all)
+        .column("Client", |it| &it.interface)
+        .column("State", |it| &it.state)
+        .column("Address", DhcpClient::address)
+        .column("Gateway", DhcpClient::gateway)
+        .column("Server", DhcpClient::server)
+        .column("Expires (UTC)", expiry)
+        .render(rows)
 }
 
-fn lease(it: &DhcpLease) -> [String; 6] {
-    [
-        &it.interface,
-        &it.address,
-        &it.mac,
-        &it.host_name,
-        &it.kind,
-        &format_timestamp(it.expires_unix_ms),
-    ]
-    .map(String::clone)
+fn leases(all: &[DhcpLease], rows: Rows) -> String {
+    Columns::of(all)
+        .column("Interface", |it| &it.interface)
+        .column("Address", |it| &it.address)
+        .column("MAC Address", |it| &it.mac)
+        .column("Host Name", |it| &it.host_name)
+        .column("Kind", |it| &it.kind)
+        .column("Expires (UTC)", |it| format_timestamp(it.expires_unix_ms))
+        .render(rows)
 }

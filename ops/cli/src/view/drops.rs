@@ -4,26 +4,19 @@ use core::fmt::Write as _;
 
 use proto::ops::{Drop as DropLine, DropsReply};
 
-use crate::render::Table;
+use crate::render::Columns;
 use crate::view::{View, ViewOptions};
 
 impl View for DropsReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let listed: Vec<_> = self
-            .drops
-            .iter()
-            .filter(|line| look.detailed || line.count > 0)
-            .collect();
-        let row = |line: &&DropLine| {
-            [
-                line.reason.clone(),
-                line.count.to_string(),
-                line.help.clone(),
-            ]
-        };
-        let rows = listed.iter().map(row);
-        let mut text = Table::with_rows(["Reason", "Count", "Meaning"], rows).render(look.rows);
+    fn body(&self, options: ViewOptions) -> String {
+        let is_listed = |it: &&DropLine| options.detailed || it.count > 0;
+        let listed: Vec<_> = self.drops.iter().filter(is_listed).collect();
         let idle = self.drops.len() - listed.len();
+        let mut text = Columns::of(listed)
+            .column("Reason", |it| &it.reason)
+            .column("Count", |it| it.count)
+            .column("Meaning", |it| &it.help)
+            .render(options.rows);
         if idle > 0 {
             let _infallible = writeln!(
                 text,

@@ -1,9 +1,9 @@
 //! Renders `show fib` and `show rib`.
 
-use proto::ops::{FibReply, RibReply, Route, RouteSource};
+use proto::ops::{FibReply, RibReply, Route};
 
 use crate::args::Rows;
-use crate::render::{Table, format_timestamp, or_unknown};
+use crate::render::{Columns, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for FibReply {
@@ -31,14 +31,12 @@ impl View for RibReply {
 
 /// `show rib summary`.
 pub(crate) fn rib_summary(reply: &RibReply, options: ViewOptions) -> String {
-    let row = |source: &RouteSource| {
-        let [routes, in_fib, stale] =
-            [source.routes, source.in_fib, source.stale].map(|it| it.to_string());
-        [source.origin.clone(), routes, in_fib, stale]
-    };
-    let titles = ["Route Source", "Routes", "FIB", "Stale"];
-    Table::with_rows(titles, reply.sources.iter().map(row)).render(options.rows)
-        + remote_stack_note(reply)
+    let table = Columns::of(&reply.sources)
+        .column("Route Source", |it| &it.origin)
+        .column("Routes", |it| it.routes)
+        .column("FIB", |it| it.in_fib)
+        .column("Stale", |it| it.stale);
+    table.render(options.rows) + remote_stack_note(reply)
 }
 
 const fn remote_stack_note(reply: &RibReply) -> &'static str {
@@ -51,32 +49,19 @@ const fn remote_stack_note(reply: &RibReply) -> &'static str {
 
 /// Formats all of `routes`; the node has already applied the row limit.
 fn table(routes: &[Route]) -> String {
-    let row = |route: &Route| {
-        let weight = if route.weight > 1 {
-            format!(" (weight {})", route.weight)
-        } else {
-            String::new()
-        };
-        [
-            route.prefix.clone(),
-            format!("{}{weight}", route.via),
-            or_unknown(route.interface.as_ref()),
-            route.origin.clone(),
-            route.distance.to_string(),
-            or_unknown(route.since_unix_ms.map(format_timestamp)),
-            route.state.clone(),
-        ]
+    let via = |it: &Route| match it.weight {
+        0 | 1 => it.via.clone(),
+        weight => format!("{} (weight {weight})", it.via),
     };
-    let titles = [
-        "Prefix",
-        "Via",
-        "Interface",
-        "Origin",
-        "Distance",
-        "Learnt",
-        "State",
-    ];
-    Table::with_rows(titles, routes.iter().map(row)).render(Rows::All)
+    Columns::of(routes)
+        .column("Prefix", |it| &it.prefix)
+        .column("Via", via)
+        .optional("Interface", |it| it.interface.as_ref())
+        .column("Origin", |it| &it.origin)
+        .column("Distance", |it| it.distance)
+        .optional("Learnt", |it| it.since_unix_ms.map(format_timestamp))
+        .column("State", |it| &it.state)
+        .render(Rows::All)
 }
 
 fn truncation_note(shown: usize, total: u64) -> String {

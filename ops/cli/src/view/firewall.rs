@@ -2,57 +2,42 @@
 
 use proto::ops::{FirewallEntry, FirewallReply, FirewallSet};
 
-use crate::render::{Table, format_timestamp, or_unknown};
+use crate::render::{Columns, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for FirewallReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
+        let list = |heading: &str, title: &'static str, all: &[FirewallEntry]| {
+            format!("{heading}:\n{}", entries(title, all).render(options.rows))
+        };
         let mut parts = vec![
             if self.rules.is_empty() {
                 "No firewall rule is configured.\n".to_owned()
             } else {
-                entries("Rules; the first match decides", "Rule", &self.rules, look)
+                list("Rules; the first match decides", "Rule", &self.rules)
             },
-            entries(
-                "Other traffic to the router",
-                "Entry",
-                &self.router_policy,
-                look,
-            ),
-            entries(
-                "Other transit traffic",
-                "Service",
-                &self.service_policy,
-                look,
-            ),
+            list("Other traffic to the router", "Entry", &self.router_policy),
+            list("Other transit traffic", "Service", &self.service_policy),
         ];
         if !self.sets.is_empty() {
-            let titles = [
-                "Set",
-                "Type",
-                "Values",
-                "Fetched",
-                "Last Fetch",
-                "Checksum",
-                "Error",
-            ];
-            let table = Table::with_rows(titles, self.sets.iter().map(set));
-            parts.push(format!("Sets:\n{}", table.render(look.rows)));
+            let table = Columns::of(&self.sets)
+                .column("Set", |it| &it.name)
+                .column("Type", |it| &it.kind)
+                .column("Values", set_values)
+                .optional("Fetched", |it| it.fetched)
+                .optional("Last Fetch", |it| it.fetched_unix_ms.map(format_timestamp))
+                .optional("Checksum", |it| it.checksum.as_ref())
+                .optional("Error", |it| it.error.as_ref());
+            parts.push(format!("Sets:\n{}", table.render(options.rows)));
         }
         if !self.assertions.is_empty() {
-            let titles = ["Assertion", "Reaches", "Source", "Destination", "Transport"];
-            let rows = self.assertions.iter().map(|it| {
-                [
-                    &it.name,
-                    &it.action,
-                    &it.source,
-                    &it.destination,
-                    &it.transport,
-                ]
-                .map(|it| lines(it))
-            });
-            let table = Table::with_rows(titles, rows);
-            parts.push(format!("Assertions:\n{}", table.render(look.rows)));
+            let table = Columns::of(&self.assertions)
+                .column("Assertion", |it| lines(&it.name))
+                .column("Reaches", |it| lines(&it.action))
+                .column("Source", |it| lines(&it.source))
+                .column("Destination", |it| lines(&it.destination))
+                .column("Transport", |it| lines(&it.transport));
+            parts.push(format!("Assertions:\n{}", table.render(options.rows)));
         }
         if self.omitted > 0 {
             let omitted = self.omitted;
@@ -64,39 +49,23 @@ impl View for FirewallReply {
     }
 }
 
-fn entries(heading: &str, title: &'static str, all: &[FirewallEntry], look: ViewOptions) -> String {
-    let titles = [
-        title,
-        "Action",
-        "Source",
-        "Destination",
-        "Transport",
-        "Hits",
-        "Options",
-    ];
-    let row = |it: &FirewallEntry| {
-        let targets = it
-            .targets
-            .iter()
-            .map(|target| format!("forward to {target}"));
-        let limited = it.rate_limited.map(|count| format!("{count} rate-limited"));
-        let description = it.description.as_ref().map(|text| format!("# {text}"));
-        let options = targets
-            .chain(it.options.iter().cloned())
-            .chain(limited)
-            .chain(description);
-        [
-            it.name.clone(),
-            it.action.clone(),
-            lines(&it.source),
-            lines(&it.destination),
-            lines(&it.transport),
-            or_unknown(it.hits),
-            options.collect::<Vec<_>>().join("\n"),
-        ]
-    };
-    let table = Table::with_rows(titles, all.iter().map(row));
-    format!("{heading}:\n{}", table.render(look.rows))
+fn entries<'a>(title: &'static str, all: &'a [FirewallEntry]) -> Columns<&'a FirewallEntry> {
+    Columns::of(all)
+        .column(title, |it| &it.name)
+        .column("Action", |it| &it.action)
+        .column("Source", |it| lines(&it.source))
+        .column("Destination", |it| lines(&it.destination))
+        .column("Transport", |it| lines(&it.transport))
+        .optional("Hits", |it| it.hits)
+        .column("Options", entry_options)
+}
+
+fn entry_options(entry: &FirewallEntry) -> String {
+    let targets = entry.targets.iter().map(|it| format!("forward to {it}"));
+    let mut options: Vec<_> = targets.chain(entry.options.iter().cloned()).collect();
+    options.extend(entry.rate_limited.map(|it| format!("{it} rate-limited")));
+    options.extend(entry.description.as_ref().map(|text| format!("# {text}")));
+    options.join("\n")
 }
 
 /// Puts each condition, and each value of a long one, on a line of its own.
@@ -112,17 +81,9 @@ fn lines(conditions: &str) -> String {
     parts.collect::<Vec<_>>().join("\n")
 }
 
-fn set(set: &FirewallSet) -> [String; 7] {
+fn set_values(set: &FirewallSet) -> String {
     let more = set.value_count.saturating_sub(set.values.len() as u64);
     let more = (more > 0).then(|| format!("and {more} more"));
     let values: Vec<_> = set.values.iter().cloned().chain(more).collect();
-    [
-        set.name.clone(),
-        set.kind.clone(),
-        values.join("\n"),
-        or_unknown(set.fetched),
-        or_unknown(set.fetched_unix_ms.map(format_timestamp)),
-        or_unknown(set.checksum.as_ref()),
-        or_unknown(set.error.as_ref()),
-    ]
+    values.join("\n")
 }

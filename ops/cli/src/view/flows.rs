@@ -5,7 +5,7 @@ use proto::ops::{
     TraceReply,
 };
 
-use crate::render::{Table, format_timestamp, or_unknown, property_block};
+use crate::render::{Columns, format_timestamp, or_unknown, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for TraceReply {
@@ -13,15 +13,14 @@ impl View for TraceReply {
         let detailed = |text: &str, detail: Option<&String>| {
             detail.map_or_else(|| text.to_owned(), |it| format!("{text} ({it})"))
         };
+        let tenant = self.tenant.as_deref().unwrap_or("<global>");
+        let tenant = detailed(tenant, self.tenant_origin.as_ref());
+        let next_hop = self.next_hop.as_deref();
+        let next_hop = next_hop.map(|it| detailed(it, self.next_hop_state.as_ref()));
+        let verdict = detailed(&self.verdict, self.reason.as_ref());
         let steps = [
             ("Ingress", Some(self.ingress.clone())),
-            (
-                "Tenant",
-                Some(detailed(
-                    self.tenant.as_deref().unwrap_or("<global>"),
-                    self.tenant_origin.as_ref(),
-                )),
-            ),
+            ("Tenant", Some(tenant)),
             ("Session", self.session.clone()),
             ("Service", self.service.clone()),
             ("Rule", self.rule.clone()),
@@ -29,16 +28,8 @@ impl View for TraceReply {
             ("Destination NAT", self.nat_destination.clone()),
             ("Source NAT", self.nat_source.clone()),
             ("Egress", self.egress.clone()),
-            (
-                "Next Hop",
-                self.next_hop
-                    .as_deref()
-                    .map(|it| detailed(it, self.next_hop_state.as_ref())),
-            ),
-            (
-                "Verdict",
-                Some(detailed(&self.verdict, self.reason.as_ref())),
-            ),
+            ("Next Hop", next_hop),
+            ("Verdict", Some(verdict)),
         ];
         let steps: Vec<_> = steps
             .into_iter()
@@ -53,139 +44,94 @@ impl View for TraceReply {
             "{} {} -> {}{basis}",
             self.protocol, self.source, self.destination
         );
-        let notes: String = self
+        let notes = self
             .notes
             .iter()
-            .flat_map(|it| ["Note: ", it.as_str(), "\n"])
-            .collect();
-        format!(
-            "{}\n{}\n{notes}",
-            property_block(&title, &steps),
-            self.explanation
-        )
+            .flat_map(|it| ["Note: ", it.as_str(), "\n"]);
+        let (block, notes) = (property_block(&title, &steps), notes.collect::<String>());
+        format!("{block}\n{}\n{notes}", self.explanation)
     }
 }
 
 impl View for RecentDropsReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         if self.drops.is_empty() {
             return "This node has no matching drops.\n".to_owned();
         }
-        let titles = [
-            "Last Drop",
-            "Packets",
-            "Reason",
-            "Interface",
-            "Protocol",
-            "Source",
-            "Destination",
-            "Tenant",
-            "Service",
-            "Rule",
-        ];
-        let rows = self.drops.iter().map(|it| {
-            [
-                format_timestamp(it.last_unix_ms),
-                it.packets.to_string(),
-                it.reason.clone(),
-                it.interface.clone(),
-                it.protocol.clone(),
-                it.source.clone(),
-                it.destination.clone(),
-                or_unknown(it.tenant.as_ref()),
-                or_unknown(it.service.as_ref()),
-                or_unknown(it.rule.as_ref()),
-            ]
-        });
-        Table::with_rows(titles, rows).render(look.rows)
+        Columns::of(&self.drops)
+            .column("Last Drop", |it| format_timestamp(it.last_unix_ms))
+            .column("Packets", |it| it.packets)
+            .column("Reason", |it| &it.reason)
+            .column("Interface", |it| &it.interface)
+            .column("Protocol", |it| &it.protocol)
+            .column("Source", |it| &it.source)
+            .column("Destination", |it| &it.destination)
+            .optional("Tenant", |it| it.tenant.as_ref())
+            .optional("Service", |it| it.service.as_ref())
+            .optional("Rule", |it| it.rule.as_ref())
+            .render(options.rows)
     }
 }
 
 impl View for ServicesReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let titles = [
-            "Service",
-            "Addresses",
-            "Transports",
-            "Allowed",
-            "Denied",
-            "Rule",
-            "Hits",
-        ];
-        let rows = self.services.iter().map(|it| {
-            let (rules, hits): (Vec<_>, Vec<_>) = it
-                .rules
-                .iter()
-                .map(|rule| (rule.rule.clone(), rule.hits.to_string()))
-                .chain(
-                    it.multicast_senders
-                        .iter()
-                        .map(|rule| (format!("sender: {rule}"), "-".to_owned())),
-                )
-                .unzip();
-            let transports = if it.transports.is_empty() {
-                "any".to_owned()
-            } else {
-                lines(&it.transports)
-            };
-            [
-                it.name.clone(),
-                lines(&it.addresses),
-                transports,
-                it.allowed.to_string(),
-                it.denied.to_string(),
-                lines(&rules),
-                lines(&hits),
-            ]
-        });
-        Table::with_rows(titles, rows).render(look.rows)
+    fn body(&self, options: ViewOptions) -> String {
+        Columns::of(&self.services)
+            .column("Service", |it| &it.name)
+            .column("Addresses", |it| lines(&it.addresses))
+            .column("Transports", |it| {
+                if it.transports.is_empty() {
+                    "any".to_owned()
+                } else {
+                    lines(&it.transports)
+                }
+            })
+            .column("Allowed", |it| it.allowed)
+            .column("Denied", |it| it.denied)
+            .column("Rule", |it| {
+                let rules = it.rules.iter().map(|rule| rule.rule.clone());
+                let senders = it
+                    .multicast_senders
+                    .iter()
+                    .map(|rule| format!("sender: {rule}"));
+                lines(&rules.chain(senders).collect::<Vec<_>>())
+            })
+            .column("Hits", |it| {
+                let rules = it.rules.iter().map(|rule| rule.hits.to_string());
+                let senders = it.multicast_senders.iter().map(|_| "-".to_owned());
+                lines(&rules.chain(senders).collect::<Vec<_>>())
+            })
+            .render(options.rows)
     }
 }
 
 impl View for TenantsReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let titles = ["Tenant", "Interfaces", "Members", "Allowed", "Denied"];
-        let rows = self.tenants.iter().map(|it| {
-            [
-                it.name.clone(),
-                lines(&it.interfaces),
-                lines(&it.members),
-                it.allowed.to_string(),
-                it.denied.to_string(),
-            ]
-        });
-        Table::with_rows(titles, rows).render(look.rows)
+    fn body(&self, options: ViewOptions) -> String {
+        Columns::of(&self.tenants)
+            .column("Tenant", |it| &it.name)
+            .column("Interfaces", |it| lines(&it.interfaces))
+            .column("Members", |it| lines(&it.members))
+            .column("Allowed", |it| it.allowed)
+            .column("Denied", |it| it.denied)
+            .render(options.rows)
     }
 }
 
 impl View for SessionRecordsReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         if self.collectors.is_empty() {
             return "No collector of session records is configured.\n".to_owned();
         }
-        let titles = [
-            "Collector",
-            "Format",
-            "Target",
-            "Sent",
-            "Queued",
-            "Lost",
-            "Error",
-        ];
-        let rows = self.collectors.iter().map(|it| {
-            [
-                it.name.clone(),
-                it.format.clone(),
-                it.target.clone(),
-                it.sent.to_string(),
-                it.queued.to_string(),
-                it.lost.to_string(),
-                or_unknown(it.error.as_ref()),
-            ]
-        });
+        let table = Columns::of(&self.collectors)
+            .column("Collector", |it| &it.name)
+            .column("Format", |it| &it.format)
+            .column("Target", |it| &it.target)
+            .column("Sent", |it| it.sent)
+            .column("Queued", |it| it.queued)
+            .column("Lost", |it| it.lost)
+            .optional("Error", |it| it.error.as_ref());
         format!(
             "{}\nLost before export: {}\nDenials above the rate limit: {}\n",
-            Table::with_rows(titles, rows).render(look.rows),
+            table.render(options.rows),
             self.overflowed,
             self.suppressed
         )

@@ -6,7 +6,8 @@ use proto::ops::{FailedCheck, Failover, HaGroup, HaLink, HaPeer, HaReply, HaStor
 
 use crate::args::Rows;
 use crate::render::{
-    Table, UNKNOWN, elapsed_ns, format_duration_ms, format_timestamp, micros, or_unknown, size,
+    Columns, Table, UNKNOWN, elapsed_ns, format_duration_ms, format_timestamp, micros, or_unknown,
+    size, yes_no,
 };
 use crate::view::{View, ViewOptions};
 
@@ -21,22 +22,21 @@ impl View for HaReply {
             }
         }
         if !self.groups.is_empty() {
-            text.push_str("\nRedundancy groups\n");
-            text.push_str(&groups(&self.groups));
+            text.extend(["\nRedundancy groups\n", &groups(&self.groups)]);
         }
         text.extend(["\nSessions", replication_state(self), "\n"]);
         text.push_str(&sessions(self));
         if let Some(storage) = &self.storage {
-            text.push_str("\nStorage\n");
-            text.push_str(&disk(storage));
+            text.extend(["\nStorage\n", &disk(storage)]);
         }
         if !self.links.is_empty() {
-            text.push_str("\nHA links\n");
-            text.push_str(&links(&self.links, options.rows));
+            text.extend(["\nHA links\n", &links(&self.links, options.rows)]);
         }
         if !self.failovers.is_empty() {
-            text.push_str("\nTakeovers by this node (times since the peer was last heard)\n");
-            text.push_str(&failovers(&self.failovers, options.rows));
+            text.extend([
+                "\nTakeovers by this node (times since the peer was last heard)\n",
+                &failovers(&self.failovers, options.rows),
+            ]);
         }
         text
     }
@@ -55,12 +55,7 @@ fn verdict(reply: &HaReply) -> String {
         .zip(&reply.checks)
         .filter(|(_, it)| it.caused_by.is_none());
     for (number, (index, check)) in (1..).zip(causes) {
-        let FailedCheck {
-            name,
-            found,
-            next_step,
-            ..
-        } = check;
+        let (name, found, next_step) = (&check.name, &check.found, &check.next_step);
         let _infallible = writeln!(text, " {number}. {name}: {found}\n    next: {next_step}");
         let effects = reply.checks.iter().filter(|it| it.caused_by == Some(index));
         for effect in effects.clone() {
@@ -76,7 +71,7 @@ fn verdict(reply: &HaReply) -> String {
 }
 
 fn nodes(reply: &HaReply) -> String {
-    let mut table = Table::new([
+    let titles = [
         "Router",
         "Node",
         "Role state",
@@ -87,8 +82,9 @@ fn nodes(reply: &HaReply) -> String {
         "Last heard",
         "Last failover",
         "Ready",
-    ]);
-    table.push([
+    ];
+    let last_failover = reply.failovers.last();
+    let local = [
         reply.router.clone(),
         reply.node.clone(),
         reply.role.clone(),
@@ -97,18 +93,11 @@ fn nodes(reply: &HaReply) -> String {
         reply.config_revision.to_string(),
         format_duration_ms(reply.session_lag_ms),
         UNKNOWN.to_owned(),
-        or_unknown(
-            reply
-                .failovers
-                .last()
-                .and_then(|takeover| wall_time(&takeover.decided_unix_ns)),
-        ),
-        if reply.ready { "yes" } else { "no" }.to_owned(),
-    ]);
-    if let Some(peer) = &reply.peer {
-        table.push(peer_row(reply, peer));
-    }
-    table.render(Rows::All)
+        or_unknown(last_failover.and_then(|it| wall_time(&it.decided_unix_ns))),
+        yes_no(reply.ready).to_owned(),
+    ];
+    let peer = reply.peer.as_ref().map(|peer| peer_row(reply, peer));
+    Table::with_rows(titles, [local].into_iter().chain(peer)).render(Rows::All)
 }
 
 /// The peer's row. Values that the peer has not reported are shown as unknown; `--node` queries the peer directly.
@@ -124,7 +113,7 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
         peer.last_heard_ms
             .map_or_else(|| "never".to_owned(), format_duration_ms),
         or_unknown(peer.last_takeover_unix_ms.map(format_timestamp)),
-        or_unknown(peer.ready.map(|ready| if ready { "yes" } else { "no" })),
+        or_unknown(peer.ready.map(yes_no)),
     ]
 }
 
@@ -142,17 +131,14 @@ fn leader_of(leaders: Option<&Leaders>, node: &str) -> String {
 }
 
 fn groups(groups: &[HaGroup]) -> String {
-    let row = |group: &HaGroup| {
-        let active_on = Some(group.active_on.join(", ")).filter(|nodes| !nodes.is_empty());
-        [
-            group.name.clone(),
-            or_unknown(active_on),
-            group.epoch.clone(),
-            group.interfaces.join(", "),
-        ]
-    };
-    let titles = ["Group", "Active on", "Epoch", "Interfaces"];
-    Table::with_rows(titles, groups.iter().map(row)).render(Rows::All)
+    Columns::of(groups)
+        .column("Group", |it| &it.name)
+        .optional("Active on", |it| {
+            (!it.active_on.is_empty()).then(|| it.active_on.join(", "))
+        })
+        .column("Epoch", |it| &it.epoch)
+        .column("Interfaces", |it| it.interfaces.join(", "))
+        .render(Rows::All)
 }
 
 /// The suffix of the "Sessions" heading. Checksums often differ under traffic, so a difference is a fault only if a
@@ -182,98 +168,72 @@ fn replication_state(reply: &HaReply) -> &'static str {
 }
 
 fn sessions(reply: &HaReply) -> String {
-    let mut table = Table::new(["Table", "Sessions", "Checksum"]);
-    table.push([
-        "programmed here".to_owned(),
+    let row = |table: &str, count: String, checksum: String| [table.to_owned(), count, checksum];
+    let mut rows = vec![row(
+        "programmed here",
         reply.sessions.to_string(),
         reply.sessions_checksum.clone(),
-    ]);
+    )];
     if let Some(committed) = reply.sessions_agreed {
         let checksum = or_unknown(reply.sessions_agreed_checksum.as_ref());
-        table.push([
-            "committed by cluster".to_owned(),
-            committed.to_string(),
-            checksum,
-        ]);
+        rows.push(row("committed by cluster", committed.to_string(), checksum));
     }
-    table.render(Rows::All)
+    Table::with_rows(["Table", "Sessions", "Checksum"], rows).render(Rows::All)
 }
 
 fn disk(storage: &HaStorage) -> String {
-    let mut table = Table::new(["Free", "Total", "Minimum free", "Write blocked for"]);
-    table.push([
-        size(storage.free_bytes),
-        size(storage.total_bytes),
-        size(storage.needed_bytes),
-        or_unknown(storage.waiting_ms.map(format_duration_ms)),
-    ]);
-    table.render(Rows::All)
+    Columns::of([storage])
+        .column("Free", |it| size(it.free_bytes))
+        .column("Total", |it| size(it.total_bytes))
+        .column("Minimum free", |it| size(it.needed_bytes))
+        .optional("Write blocked for", |it| {
+            it.waiting_ms.map(format_duration_ms)
+        })
+        .render(Rows::All)
 }
 
 fn links(links: &[HaLink], rows: Rows) -> String {
-    let row = |link: &HaLink| {
-        [
-            link.name.clone(),
-            link.local.clone(),
-            link.remote.clone(),
-            link.state.clone(),
-            or_unknown(link.rtt_us.map(|rtt| format!("{rtt} us"))),
-            or_unknown(link.loss_percent.map(|loss| format!("{loss:.1} %"))),
-            link.sent.to_string(),
-            link.received.to_string(),
-        ]
-    };
-    let titles = [
-        "Link", "Local", "Remote", "State", "RTT", "Loss", "Sent", "Received",
-    ];
-    Table::with_rows(titles, links.iter().map(row)).render(rows)
+    Columns::of(links)
+        .column("Link", |it| &it.name)
+        .column("Local", |it| &it.local)
+        .column("Remote", |it| &it.remote)
+        .column("State", |it| &it.state)
+        .optional("RTT", |it| it.rtt_us.map(|rtt| format!("{rtt} us")))
+        .optional("Loss", |it| {
+            it.loss_percent.map(|loss| format!("{loss:.1} %"))
+        })
+        .column("Sent", |it| it.sent)
+        .column("Received", |it| it.received)
+        .render(rows)
 }
 
 /// Formats the failover timelines as a table, newest first.
 fn failovers(timelines: &[Failover], rows: Rows) -> String {
-    let row = |takeover: &Failover| {
-        let start = takeover
-            .last_heard_unix_ns
-            .as_ref()
-            .unwrap_or(&takeover.detected_unix_ns);
-        let since = |at: &str| or_unknown(elapsed_ns(start, at));
-        let since_optional = |at: &Option<String>| at.as_deref().map_or(UNKNOWN.to_owned(), since);
-        [
-            match &takeover.group {
-                Some(group) => format!("{} of {group}", takeover.epoch),
-                None => takeover.epoch.clone(),
-            },
-            or_unknown(wall_time(&takeover.decided_unix_ns)),
-            takeover.cause.clone(),
-            or_unknown(takeover.outage_us.map(micros)),
-            since(&takeover.detected_unix_ns),
-            since(&takeover.decided_unix_ns),
-            since(&takeover.programmed_unix_ns),
-            since_optional(&takeover.announced_unix_ns),
-            since_optional(&takeover.first_packet_unix_ns),
-            takeover.sessions.to_string(),
-        ]
+    let since = |it: &Failover, at: &str| {
+        let start = it.last_heard_unix_ns.as_ref();
+        elapsed_ns(start.unwrap_or(&it.detected_unix_ns), at)
     };
-    let titles = [
-        "Epoch",
-        "Time",
-        "Cause",
-        "Outage",
-        "Detected",
-        "Decided",
-        "Programmed",
-        "Announced",
-        "First packet",
-        "Sessions",
-    ];
-    Table::with_rows(titles, timelines.iter().rev().map(row)).render(rows)
+    Columns::of(timelines.iter().rev())
+        .column("Epoch", |it| match &it.group {
+            Some(group) => format!("{} of {group}", it.epoch),
+            None => it.epoch.clone(),
+        })
+        .optional("Time", |it| wall_time(&it.decided_unix_ns))
+        .column("Cause", |it| &it.cause)
+        .optional("Outage", |it| it.outage_us.map(micros))
+        .optional("Detected", |it| since(it, &it.detected_unix_ns))
+        .optional("Decided", |it| since(it, &it.decided_unix_ns))
+        .optional("Programmed", |it| since(it, &it.programmed_unix_ns))
+        .optional("Announced", |it| since(it, it.announced_unix_ns.as_ref()?))
+        .optional("First packet", |it| {
+            since(it, it.first_packet_unix_ns.as_ref()?)
+        })
+        .column("Sessions", |it| it.sessions)
+        .render(rows)
 }
 
 fn wall_time(unix_ns: &str) -> Option<String> {
-    unix_ns
-        .parse::<u64>()
-        .ok()
-        .map(|nanos| format_timestamp(nanos / 1_000_000))
+    Some(format_timestamp(unix_ns.parse::<u64>().ok()? / 1_000_000))
 }
 
 #[cfg(test)]

@@ -1,52 +1,48 @@
 //! Renders `show ha drift`: session consistency, replication lag and repairs.
 
-use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
+use proto::ops::HaDriftReply;
 
-use crate::render::{Table, format_duration_ms, format_timestamp, or_unknown};
+use crate::render::{Columns, format_duration_ms, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for HaDriftReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let titles = [
-            "Compared by",
-            "Tables",
-            "Shards",
-            "Equal",
-            "In flight",
-            "Different",
-            "Sessions differing",
-            "Last verified",
-        ];
-        let rows = self.comparisons.iter().map(comparison);
-        let comparisons = Table::with_rows(titles, rows).render(look.rows);
+    fn body(&self, options: ViewOptions) -> String {
+        let comparisons = Columns::of(&self.comparisons)
+            .column("Compared by", |it| &it.by)
+            .column("Tables", |it| &it.tables)
+            .column("Shards", |it| it.shards)
+            .column("Equal", |it| it.equal)
+            .column("In flight", |it| it.moving)
+            .column("Different", |it| it.different)
+            .optional("Sessions differing", |it| it.sessions_differing)
+            .optional("Last verified", |it| {
+                it.verified_unix_ms.map(format_timestamp)
+            })
+            .render(options.rows);
 
-        let titles = [
-            "Node",
-            "Direction",
-            "Lag",
-            "Lag p99",
-            "Worst lag",
-            "Pending",
-            "Refused",
-            "Resyncs",
-        ];
-        let rows = self.directions.iter().map(direction);
-        let directions = Table::with_rows(titles, rows).render(look.rows);
+        let directions = Columns::of(&self.directions)
+            .column("Node", |it| &it.node)
+            .column("Direction", |it| &it.way)
+            .column("Lag", |it| format_duration_ms(it.lag_ms))
+            .column("Lag p99", |it| format_duration_ms(it.lag_p99_ms))
+            .column("Worst lag", |it| format_duration_ms(it.lag_worst_ms))
+            .column("Pending", |it| it.pending)
+            .column("Refused", |it| it.refused)
+            .column("Resyncs", |it| it.resyncs)
+            .render(options.rows);
 
-        let titles = [
-            "Node",
-            "Missing",
-            "Older",
-            "Newer",
-            "Unknown",
-            "Installed",
-            "Removed",
-            "Republished",
-            "Deletes resent",
-            "Table full",
-        ];
-        let rows = self.repairs.iter().map(repairs);
-        let repairs = Table::with_rows(titles, rows).render(look.rows);
+        let repairs = Columns::of(&self.repairs)
+            .column("Node", |it| &it.node)
+            .column("Missing", |it| it.missing)
+            .column("Older", |it| it.older)
+            .column("Newer", |it| it.newer)
+            .column("Unknown", |it| it.unknown)
+            .column("Installed", |it| it.installed)
+            .column("Removed", |it| it.removed)
+            .column("Republished", |it| it.told_again)
+            .column("Deletes resent", |it| it.ended_again)
+            .column("Table full", |it| it.full)
+            .render(options.rows);
         let collisions = match self.collisions {
             0 => String::new(),
             sessions => format!(
@@ -59,45 +55,4 @@ impl View for HaDriftReply {
             "{comparisons}\nReplication\n{directions}\nSession differences and repairs\n{repairs}{collisions}"
         )
     }
-}
-
-fn comparison(row: &TableComparison) -> [String; 8] {
-    [
-        row.by.clone(),
-        row.tables.clone(),
-        row.shards.to_string(),
-        row.equal.to_string(),
-        row.moving.to_string(),
-        row.different.to_string(),
-        or_unknown(row.sessions_differing),
-        or_unknown(row.verified_unix_ms.map(format_timestamp)),
-    ]
-}
-
-fn direction(row: &ReplicationDirection) -> [String; 8] {
-    [
-        row.node.clone(),
-        row.way.clone(),
-        format_duration_ms(row.lag_ms),
-        format_duration_ms(row.lag_p99_ms),
-        format_duration_ms(row.lag_worst_ms),
-        row.pending.to_string(),
-        row.refused.to_string(),
-        row.resyncs.to_string(),
-    ]
-}
-
-fn repairs(row: &DriftRepairs) -> [String; 10] {
-    [
-        row.node.clone(),
-        row.missing.to_string(),
-        row.older.to_string(),
-        row.newer.to_string(),
-        row.unknown.to_string(),
-        row.installed.to_string(),
-        row.removed.to_string(),
-        row.told_again.to_string(),
-        row.ended_again.to_string(),
-        row.full.to_string(),
-    ]
 }

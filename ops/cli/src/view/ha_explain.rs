@@ -1,38 +1,33 @@
 //! Renders `show ha explain`: the predicted effect of each failure.
 
-use proto::ops::{HaConsequence, HaExplainReply};
+use proto::ops::HaExplainReply;
 
 use crate::args::{Event, ExplainArgs};
 use crate::failure::Failure;
-use crate::render::Table;
-use crate::view::request::complaints;
+use crate::render::Columns;
+use crate::view::request::failed_checks;
 use crate::view::{View, ViewOptions};
 
 impl View for HaExplainReply {
     fn body(&self, options: ViewOptions) -> String {
-        let row = |consequence: &HaConsequence| {
-            let gap = match consequence.gap_ms {
+        let table = Columns::of(&self.consequences)
+            .column("Failure", |it| match &it.group {
+                Some(group) => {
+                    format!("{} {}, for {group}", it.kind, it.name)
+                }
+                None => format!("{} {}", it.kind, it.name),
+            })
+            .column("Effect", |it| &it.effect)
+            .column("Estimated outage", |it| match it.gap_ms {
                 Some(0) => "none".to_owned(),
                 Some(ms) => format!("{ms} ms"),
                 None => "until repaired".to_owned(),
-            };
-            [
-                match &consequence.group {
-                    Some(group) => {
-                        format!("{} {}, for {group}", consequence.kind, consequence.name)
-                    }
-                    None => format!("{} {}", consequence.kind, consequence.name),
-                },
-                consequence.effect.clone(),
-                gap,
-                consequence
-                    .sessions_lost
-                    .map_or_else(|| "unknown".to_owned(), |lost| lost.to_string()),
-            ]
-        };
-        let titles = ["Failure", "Effect", "Estimated outage", "Max sessions lost"];
-        let table = Table::with_rows(titles, self.consequences.iter().map(row));
-        table.render(options.rows) + &complaints(&self.checks)
+            })
+            .column("Max sessions lost", |it| {
+                it.sessions_lost
+                    .map_or_else(|| "unknown".to_owned(), |lost| lost.to_string())
+            });
+        table.render(options.rows) + &failed_checks(&self.checks)
     }
 }
 
@@ -49,21 +44,15 @@ pub(crate) fn filter_consequences(
         Event::NodeDown => ["active-node", "standby-node"],
         Event::Link => ["interface", "ha-link"],
     };
-    reply
-        .consequences
-        .retain(|consequence| kinds.contains(&consequence.kind.as_str()));
+    let all = &mut reply.consequences;
+    all.retain(|it| kinds.contains(&it.kind.as_str()));
     let Some(name) = &args.name else {
         return Ok(reply);
     };
-    let names = reply
-        .consequences
-        .iter()
-        .map(|consequence| consequence.name.as_str());
+    let names = all.iter().map(|it| it.name.as_str());
     let known = names.collect::<Vec<_>>().join(", ");
-    reply
-        .consequences
-        .retain(|consequence| consequence.name == *name);
-    if reply.consequences.is_empty() {
+    all.retain(|it| it.name == *name);
+    if all.is_empty() {
         return Err(Failure::UnknownFailureTarget {
             name: name.clone(),
             known,

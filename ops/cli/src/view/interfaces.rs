@@ -1,51 +1,32 @@
 //! Renders `show interfaces` and the SSR-style `show device-interface` and `show network-interface`. A
 //! device-interface has exactly one network-interface, so the two share their counters.
 
+use config::valid::DeviceInterface;
 use proto::ops::{Interface, InterfacesReply};
 
 use crate::failure::Failure;
-use crate::render::{Table, UNKNOWN, property_block};
+use crate::render::{Columns, UNKNOWN, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for InterfacesReply {
     fn body(&self, options: ViewOptions) -> String {
-        let row = |interface: &Interface| {
-            [
-                format!("{}:{}", self.node, interface.name),
-                interface.device.clone(),
-                interface.giid.to_string(),
-                interface.admin.clone(),
-                interface.oper.clone(),
-                interface.redundancy.clone(),
-                interface.mac.clone(),
-                interface.addresses.join("\n"),
-                interface.port.clone(),
-                fast_path(interface),
-                interface.rx_packets.to_string(),
-                interface.rx_bytes.clone(),
-                interface.tx_packets.to_string(),
-                interface.tx_bytes.clone(),
-                interface.drops.to_string(),
-            ]
-        };
-        let titles = [
-            "Name",
-            "Device",
-            "GIID",
-            "Admin Status",
-            "Oper Status",
-            "Redundancy Status",
-            "MAC Address",
-            "Address",
-            "Port",
-            "Fast Path",
-            "Rx Packets",
-            "Rx Bytes",
-            "Tx Packets",
-            "Tx Bytes",
-            "Drops",
-        ];
-        let table = Table::with_rows(titles, self.interfaces.iter().map(row)).render(options.rows);
+        let table = Columns::of(&self.interfaces)
+            .column("Name", |it| format!("{}:{}", self.node, it.name))
+            .column("Device", |it| &it.device)
+            .column("GIID", |it| it.giid)
+            .column("Admin Status", |it| &it.admin)
+            .column("Oper Status", |it| &it.oper)
+            .column("Redundancy Status", |it| &it.redundancy)
+            .column("MAC Address", |it| &it.mac)
+            .column("Address", |it| it.addresses.join("\n"))
+            .column("Port", |it| &it.port)
+            .column("Fast Path", fast_path)
+            .column("Rx Packets", |it| it.rx_packets)
+            .column("Rx Bytes", |it| &it.rx_bytes)
+            .column("Tx Packets", |it| it.tx_packets)
+            .column("Tx Bytes", |it| &it.tx_bytes)
+            .column("Drops", |it| it.drops)
+            .render(options.rows);
         let notes = self.interfaces.iter().flat_map(notes);
         [table].into_iter().chain(notes).collect()
     }
@@ -65,7 +46,7 @@ pub(crate) fn filter_by_device(
         .map(|it| it.device_interface.as_str())
         .collect();
     if !known.contains(&name.as_str()) {
-        return Err(Failure::CommandFailed(format!(
+        return Err(Failure::command(format!(
             "there is no device-interface {name}; available: {}",
             known.join(", ")
         )));
@@ -75,29 +56,20 @@ pub(crate) fn filter_by_device(
 }
 
 pub(crate) fn device_summary(reply: &InterfacesReply, options: ViewOptions) -> String {
-    let row = |it: &Interface| {
-        let name = format!("{}:{}", reply.node, it.device_interface);
-        [&name, &it.admin, &it.oper, &it.redundancy, &it.mac].map(String::clone)
-    };
-    let titles = [
-        "Name",
-        "Admin Status",
-        "Oper Status",
-        "Redundancy Status",
-        "MAC Address",
-    ];
-    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(options.rows)
+    Columns::of(&reply.interfaces)
+        .column("Name", |it| {
+            format!("{}:{}", reply.node, it.device_interface)
+        })
+        .column("Admin Status", |it| &it.admin)
+        .column("Oper Status", |it| &it.oper)
+        .column("Redundancy Status", |it| &it.redundancy)
+        .column("MAC Address", |it| &it.mac)
+        .render(options.rows)
 }
 
 fn device_type(interface: &Interface) -> &'static str {
-    if interface
-        .device
-        .starts_with(config::valid::DeviceInterface::HOST_PREFIX)
-    {
-        "host"
-    } else {
-        "ethernet"
-    }
+    let is_host = interface.device.starts_with(DeviceInterface::HOST_PREFIX);
+    if is_host { "host" } else { "ethernet" }
 }
 
 pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
@@ -119,65 +91,38 @@ pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
         ];
         property_block(&format!("{}:{}", reply.node, it.device_interface), &lines)
     };
-    reply
-        .interfaces
-        .iter()
-        .map(one)
-        .collect::<Vec<_>>()
-        .join("\n")
+    let blocks: Vec<_> = reply.interfaces.iter().map(one).collect();
+    blocks.join("\n")
 }
 
 /// Renders `show network-interface`. The constant columns are SSR settings of which Tandem supports only one value.
 pub(crate) fn network_interfaces(reply: &InterfacesReply, options: ViewOptions) -> String {
-    let row = |it: &Interface| {
-        let gateways = Some(it.gateways.join("\n")).filter(|it| !it.is_empty());
-        [
-            &reply.router,
-            &reply.node,
-            &it.device_interface,
-            &it.name,
-            "true",
-            "0",
-            device_type(it),
-            "external",
-            "disabled",
-            &it.addresses.join("\n"),
-            gateways.as_deref().unwrap_or(UNKNOWN),
-            UNKNOWN,
-            &it.admin,
-            &it.oper,
-            &it.giid.to_string(),
-        ]
-        .map(str::to_owned)
-    };
-    let titles = [
-        "Router",
-        "Node",
-        "Device",
-        "Name",
-        "Forwarding",
-        "VLAN",
-        "Device Type",
-        "Type",
-        "DHCP",
-        "Address",
-        "Gateway",
-        "Hostname",
-        "Admin Status",
-        "Oper Status",
-        "GIID",
-    ];
-    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(options.rows)
+    Columns::of(&reply.interfaces)
+        .column("Router", |_| &reply.router)
+        .column("Node", |_| &reply.node)
+        .column("Device", |it| &it.device_interface)
+        .column("Name", |it| &it.name)
+        .column("Forwarding", |_| "true")
+        .column("VLAN", |_| "0")
+        .column("Device Type", device_type)
+        .column("Type", |_| "external")
+        .column("DHCP", |_| "disabled")
+        .column("Address", |it| it.addresses.join("\n"))
+        .optional("Gateway", |it| {
+            Some(it.gateways.join("\n")).filter(|it| !it.is_empty())
+        })
+        .column("Hostname", |_| UNKNOWN)
+        .column("Admin Status", |it| &it.admin)
+        .column("Oper Status", |it| &it.oper)
+        .column("GIID", |it| it.giid)
+        .render(options.rows)
 }
 
 /// Formats the fast path level and the percentage of received packets that the fast path forwarded.
 fn fast_path(interface: &Interface) -> String {
     let level = &interface.fast_path;
-    match interface
-        .fast_path_packets
-        .saturating_mul(100)
-        .checked_div(interface.rx_packets)
-    {
+    let scaled = interface.fast_path_packets.saturating_mul(100);
+    match scaled.checked_div(interface.rx_packets) {
         Some(percent) if level != "no" => format!("{level} {percent}%"),
         Some(_) | None => level.clone(),
     }
@@ -185,20 +130,13 @@ fn fast_path(interface: &Interface) -> String {
 
 /// Explains why an interface is out of service, or lacks the fast path, XDP or `AF_XDP`.
 fn notes(interface: &Interface) -> Vec<String> {
-    let Interface {
-        name,
-        fast_path_missing,
-        fast_path_reason,
-        port,
-        port_reason,
-        ..
-    } = interface;
-    if port == "none" {
+    let (name, port_reason) = (&interface.name, &interface.port_reason);
+    if interface.port == "none" {
         return vec![format!("{name}: out of service: {port_reason}\n")];
     }
     let why = [
-        ("fast path", fast_path_missing),
-        ("XDP", fast_path_reason),
+        ("fast path", &interface.fast_path_missing),
+        ("XDP", &interface.fast_path_reason),
         ("af-xdp", port_reason),
     ];
     let mut why: Vec<_> = why.into_iter().filter(|(_, why)| !why.is_empty()).collect();

@@ -1,11 +1,10 @@
 //! Renders the replies of `tandem cluster`.
 
 use proto::ops::{
-    ClusterMember, InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply,
-    RotatedReply,
+    InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply, RotatedReply,
 };
 
-use crate::render::{Table, date_line, format_duration_ms, or_unknown};
+use crate::render::{Columns, date_line, format_duration_ms};
 use crate::view::{View, ViewOptions};
 
 impl View for InvitationReply {
@@ -33,11 +32,8 @@ impl View for RevokedReply {
             return "There are no unused tokens.\n".to_owned();
         }
         let line = |token: &OpenToken| {
-            format!(
-                "Token {} is revoked: it was for {}.\n",
-                token.id,
-                token_purpose(token)
-            )
+            let purpose = token_purpose(token);
+            format!("Token {} is revoked: it was for {purpose}.\n", token.id)
         };
         self.tokens.iter().map(line).collect()
     }
@@ -75,20 +71,23 @@ impl View for RotatedReply {
 
 impl View for MembersReply {
     fn body(&self, options: ViewOptions) -> String {
-        let titles = [
-            "Id",
-            "Member",
-            "Kind",
-            "Status",
-            "Control",
-            "State",
-            "Version",
-            "Last heard",
-            "Certificate expires",
-            "Addresses",
-        ];
-        let rows = self.members.iter().map(row);
-        let table = Table::with_rows(titles, rows).render(options.rows);
+        let table = Columns::of(&self.members)
+            .column("Id", |it| it.id)
+            .column("Member", |it| &it.name)
+            .column("Kind", |it| &it.kind)
+            .column("Status", |it| &it.standing)
+            .column("Control", |it| {
+                let leads = if it.leader { " (leader)" } else { "" };
+                format!("{}{leads}", it.control)
+            })
+            .column("State", |it| &it.state)
+            .optional("Version", |it| it.software.as_ref())
+            .optional("Last heard", |it| it.heard_ms.map(format_duration_ms))
+            .optional("Certificate expires", |it| {
+                it.valid_until_unix_ms.map(date_line)
+            })
+            .column("Addresses", |it| it.addresses.join("\n"))
+            .render(options.rows);
         let how = if self.managed {
             ""
         } else {
@@ -96,30 +95,13 @@ impl View for MembersReply {
         };
         let mut body = format!("Cluster {}{how}\n{table}", self.cluster);
         if !self.tokens.is_empty() {
-            let row = |token: &OpenToken| {
-                let until = date_line(token.expires_unix_ms);
-                [token.id.clone(), token_purpose(token), until]
-            };
-            let rows = self.tokens.iter().map(row);
-            let table = Table::with_rows(["Token", "For", "Expires"], rows).render(options.rows);
+            let table = Columns::of(&self.tokens)
+                .column("Token", |it| &it.id)
+                .column("For", token_purpose)
+                .column("Expires", |it| date_line(it.expires_unix_ms))
+                .render(options.rows);
             body = body + "\nUnused tokens\n" + &table;
         }
         body
     }
-}
-
-fn row(member: &ClusterMember) -> [String; 10] {
-    let leads = if member.leader { " (leader)" } else { "" };
-    [
-        member.id.to_string(),
-        member.name.clone(),
-        member.kind.clone(),
-        member.standing.clone(),
-        format!("{}{leads}", member.control),
-        member.state.clone(),
-        or_unknown(member.software.as_ref()),
-        or_unknown(member.heard_ms.map(format_duration_ms)),
-        or_unknown(member.valid_until_unix_ms.map(date_line)),
-        member.addresses.join("\n"),
-    ]
 }

@@ -2,103 +2,63 @@
 
 use proto::ops::MulticastReply;
 
-use crate::render::Table;
+use crate::render::Columns;
 use crate::view::ViewOptions;
 
 pub(crate) fn igmp(reply: &MulticastReply, options: ViewOptions) -> String {
-    let interfaces = reply
-        .interfaces
-        .iter()
-        .map(|it| [it.interface.as_str(), &it.protocol, &it.role, it.querier()].map(str::to_owned));
-    let memberships = reply.memberships.iter().map(|it| {
-        [
-            it.interface.as_str(),
-            &it.group,
-            it.source.as_deref().unwrap_or("*"),
-            &it.reporter,
-            &format!("{} s", it.expires_in_s),
-        ]
-        .map(str::to_owned)
-    });
+    let interfaces = Columns::of(&reply.interfaces)
+        .column("Interface", |it| &it.interface)
+        .column("Protocol", |it| &it.protocol)
+        .column("Role", |it| &it.role)
+        .column("Querier", |it| it.querier().to_owned());
+    let memberships = Columns::of(&reply.memberships)
+        .column("Interface", |it| &it.interface)
+        .column("Group", |it| &it.group)
+        .column("Source", |it| it.source.as_deref().unwrap_or("*"))
+        .column("Reporter", |it| &it.reporter)
+        .column("Expires In", |it| format!("{} s", it.expires_in_s));
     [
-        table(
-            "IGMP or MLD interfaces",
-            ["Interface", "Protocol", "Role", "Querier"],
-            interfaces,
-            options,
-        ),
-        table(
-            "memberships",
-            ["Interface", "Group", "Source", "Reporter", "Expires In"],
-            memberships,
-            options,
-        ),
+        table("IGMP or MLD interfaces", &interfaces, options),
+        table("memberships", &memberships, options),
     ]
     .join("\n")
 }
 
 pub(crate) fn pim(reply: &MulticastReply, options: ViewOptions) -> String {
-    let neighbors = reply
-        .pim_neighbors
-        .iter()
-        .map(|it| [it.interface.as_str(), &it.address, state(it.stale)].map(str::to_owned));
-    let points = reply
-        .rendezvous_points
-        .iter()
-        .map(|it| [it.groups.clone(), it.address.clone()]);
+    let neighbors = Columns::of(&reply.pim_neighbors)
+        .column("Interface", |it| &it.interface)
+        .column("Neighbor", |it| &it.address)
+        .column("State", |it| state(it.stale));
+    let points = Columns::of(&reply.rendezvous_points)
+        .column("Groups", |it| &it.groups)
+        .column("Rendezvous Point", |it| &it.address);
     [
         format!("PIM state: {}\n", reply.pim_state),
-        table(
-            "neighbors",
-            ["Interface", "Neighbor", "State"],
-            neighbors,
-            options,
-        ),
-        table(
-            "static rendezvous points",
-            ["Groups", "Rendezvous Point"],
-            points,
-            options,
-        ),
+        table("neighbors", &neighbors, options),
+        table("static rendezvous points", &points, options),
     ]
     .join("\n")
 }
 
 pub(crate) fn mroute(reply: &MulticastReply, options: ViewOptions) -> String {
-    let routes = reply.routes.iter().map(|it| {
-        [
-            it.source.as_deref().unwrap_or("*"),
-            &it.group,
-            it.service(),
-            it.incoming.as_deref().unwrap_or("*"),
-            &it.outgoing.join(", "),
-            &it.packets.to_string(),
-            state(it.stale),
-        ]
-        .map(str::to_owned)
-    });
-    table(
-        "multicast routes",
-        [
-            "Source", "Group", "Service", "Incoming", "Outgoing", "Packets", "State",
-        ],
-        routes,
-        options,
-    )
+    let routes = Columns::of(&reply.routes)
+        .column("Source", |it| it.source.as_deref().unwrap_or("*"))
+        .column("Group", |it| &it.group)
+        .column("Service", |it| it.service().to_owned())
+        .column("Incoming", |it| it.incoming.as_deref().unwrap_or("*"))
+        .column("Outgoing", |it| it.outgoing.join(", "))
+        .column("Packets", |it| it.packets)
+        .column("State", |it| state(it.stale));
+    table("multicast routes", &routes, options)
 }
 
 const fn state(is_stale: bool) -> &'static str {
     if is_stale { "stale" } else { "current" }
 }
 
-fn table<const N: usize>(
-    subject: &str,
-    titles: [&'static str; N],
-    rows: impl ExactSizeIterator<Item = [String; N]>,
-    options: ViewOptions,
-) -> String {
-    if rows.len() == 0 {
+fn table<T: Copy>(subject: &str, columns: &Columns<T>, options: ViewOptions) -> String {
+    if columns.is_empty() {
         return format!("No {subject}.\n");
     }
-    Table::with_rows(titles, rows).render(options.rows)
+    columns.render(options.rows)
 }

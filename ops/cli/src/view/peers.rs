@@ -1,81 +1,49 @@
 //! Renders `show peers` and `show sessions recovery`: SVR peer paths and their sessions.
 
-use proto::ops::{PathQuality, PeerPath, PeersReply, Session, SessionsReply};
+use proto::ops::{PeersReply, SessionsReply};
 
 use crate::args::Rows;
-use crate::render::{Table, micros, or_unknown, uptime};
+use crate::render::{Columns, micros, uptime};
 use crate::view::sessions::count_footer;
 use crate::view::{View, ViewOptions};
 
 impl View for PeersReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         if self.paths.is_empty() {
             return "This node has no peers: none of its network-interfaces has an adjacency.\n"
                 .to_owned();
         }
-        let row = |path: &PeerPath| {
-            let measured = |text: fn(PathQuality) -> String| or_unknown(path.quality.map(text));
-            [
-                path.peer.clone(),
-                path.interface.clone(),
-                path.destination.clone(),
-                path.status.clone(),
-                uptime(path.status_ms),
-                or_unknown(path.vector.as_ref()),
-                measured(|it| micros(it.latency_us)),
-                measured(|it| micros(it.jitter_us)),
-                measured(|it| format!("{} %", it.loss_percent)),
-                measured(|it| format!("{:.2}", it.mos)),
-                or_unknown(path.seen_as.as_ref()),
-            ]
-        };
-        let titles = [
-            "Peer",
-            "Network Interface",
-            "Destination",
-            "Status",
-            "Duration",
-            "Vector",
-            "Latency",
-            "Jitter",
-            "Loss",
-            "MOS",
-            "Seen As",
-        ];
-        Table::with_rows(titles, self.paths.iter().map(row)).render(look.rows)
+        Columns::of(&self.paths)
+            .column("Peer", |it| &it.peer)
+            .column("Network Interface", |it| &it.interface)
+            .column("Destination", |it| &it.destination)
+            .column("Status", |it| &it.status)
+            .column("Duration", |it| uptime(it.status_ms))
+            .optional("Vector", |it| it.vector.as_ref())
+            .optional("Latency", |it| Some(micros(it.quality?.latency_us)))
+            .optional("Jitter", |it| Some(micros(it.quality?.jitter_us)))
+            .optional("Loss", |it| Some(format!("{} %", it.quality?.loss_percent)))
+            .optional("MOS", |it| Some(format!("{:.2}", it.quality?.mos)))
+            .optional("Seen As", |it| it.seen_as.as_ref())
+            .render(options.rows)
     }
 }
 
 pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
-    let row = |session: &Session| {
-        let peer = session.peer.clone()?;
-        Some([
-            peer.uuid,
-            peer.name,
-            peer.end,
-            session.protocol.clone(),
-            peer.source,
-            peer.destination,
-            peer.waypoint,
-            peer.peer_waypoint,
-            peer.moves.to_string(),
-            or_unknown(Some(peer.state).filter(|state| !state.is_empty())),
-            peer.encryption,
-        ])
-    };
-    let titles = [
-        "UUID",
-        "Peer",
-        "End",
-        "Proto",
-        "Source",
-        "Destination",
-        "Waypoint",
-        "Peer Waypoint",
-        "Moves",
-        "Recovery",
-        "Encryption",
-    ];
-    let rows = reply.sessions.iter().filter_map(row);
-    Table::with_rows(titles, rows).render(Rows::All) + &count_footer(reply)
+    let sessions = reply.sessions.iter();
+    let table = Columns::of(sessions.filter_map(|it| Some((it, it.peer.as_ref()?))))
+        .column("UUID", |(_, peer)| &peer.uuid)
+        .column("Peer", |(_, peer)| &peer.name)
+        .column("End", |(_, peer)| &peer.end)
+        .column("Proto", |(session, _)| &session.protocol)
+        .column("Source", |(_, peer)| &peer.source)
+        .column("Destination", |(_, peer)| &peer.destination)
+        .column("Waypoint", |(_, peer)| &peer.waypoint)
+        .column("Peer Waypoint", |(_, peer)| &peer.peer_waypoint)
+        .column("Moves", |(_, peer)| peer.moves)
+        .optional("Recovery", |(_, peer)| {
+            (!peer.state.is_empty()).then_some(&peer.state)
+        })
+        .column("Encryption", |(_, peer)| &peer.encryption);
+    table.render(Rows::All) + &count_footer(reply)
 }

@@ -1,60 +1,34 @@
 //! Renders `show platform`: hardware, drivers and packet I/O modes.
 
-use proto::ops::{PlatformDevice, PlatformReply};
+use proto::ops::PlatformReply;
 
-use crate::render::{Table, UNKNOWN, size};
+use crate::render::{Columns, UNKNOWN, size};
 use crate::view::{View, ViewOptions};
 
 impl View for PlatformReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let cores = if self.cores == 1 { "core" } else { "cores" };
+        let processor = format!("{}, {} {cores}", known(&self.processor), self.cores);
+        let [total, available] = [self.memory_bytes, self.memory_available_bytes].map(size);
+        let (threads, reason) = (self.session_processors, &self.session_processors_reason);
         let facts = [
             ("System", known(&self.system)),
             ("Kernel", known(&self.kernel)),
-            (
-                "Processor",
-                format!("{}, {} {cores}", known(&self.processor), self.cores),
-            ),
-            (
-                "Memory",
-                format!(
-                    "{}, {} available",
-                    size(self.memory_bytes),
-                    size(self.memory_available_bytes)
-                ),
-            ),
-            (
-                "Session processors",
-                format!(
-                    "{}, {}",
-                    self.session_processors, self.session_processors_reason
-                ),
-            ),
+            ("Processor", processor),
+            ("Memory", format!("{total}, {available} available")),
+            ("Session processors", format!("{threads}, {reason}")),
             ("Heartbeats", known(&self.heartbeats)),
         ];
         let facts = facts.map(|(name, fact)| format!("{:<20}{fact}\n", format!("{name}:")));
-        let row = |device: &PlatformDevice| {
-            [
-                device.name.clone(),
-                device.interfaces.join("\n"),
-                known(&device.driver),
-                known(&device.bus),
-                device.receive_queues.to_string(),
-                device.fast_path.clone(),
-                device.port.clone(),
-            ]
-        };
-        let titles = [
-            "Device",
-            "Interface",
-            "Driver",
-            "Bus",
-            "Rx Queues",
-            "Fast Path",
-            "Port",
-        ];
-        let devices = Table::with_rows(titles, self.devices.iter().map(row));
-        format!("{}\n{}", facts.concat(), devices.render(look.rows))
+        let devices = Columns::of(&self.devices)
+            .column("Device", |it| &it.name)
+            .column("Interface", |it| it.interfaces.join("\n"))
+            .column("Driver", |it| known(&it.driver))
+            .column("Bus", |it| known(&it.bus))
+            .column("Rx Queues", |it| it.receive_queues)
+            .column("Fast Path", |it| &it.fast_path)
+            .column("Port", |it| &it.port);
+        format!("{}\n{}", facts.concat(), devices.render(options.rows))
     }
 }
 

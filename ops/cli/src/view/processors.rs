@@ -2,66 +2,45 @@
 
 use core::fmt::Write as _;
 
-use proto::ops::{ActorStatus, Processor, ProcessorsReply};
+use proto::ops::{Processor, ProcessorsReply};
 
-use crate::render::{Table, format_duration_ms, or_unknown};
+use crate::render::{Columns, format_duration_ms};
 use crate::view::{View, ViewOptions};
 
 impl View for ProcessorsReply {
     fn body(&self, options: ViewOptions) -> String {
-        let row = |processor: &Processor| {
-            [
-                self.node.clone(),
-                processor.thread.clone(),
-                or_unknown(processor.utilization_percent.map(percent)),
-                processor.sessions.to_string(),
-                processor.packets.to_string(),
-                processor.forwarded.to_string(),
-                processor.handed_over.to_string(),
-                processor.queue_depth.to_string(),
-            ]
-        };
-        let titles = [
-            "Node",
-            "Thread",
-            "Utilization",
-            "Sessions",
-            "Packets",
-            "Forwarded",
-            "Handed over",
-            "Queue",
-        ];
-        let mut text =
-            Table::with_rows(titles, self.processors.iter().map(row)).render(options.rows);
+        let mut text = Columns::of(&self.processors)
+            .column("Node", |_| &self.node)
+            .column("Thread", |it| &it.thread)
+            .optional("Utilization", |it| it.utilization_percent.map(percent))
+            .column("Sessions", |it| it.sessions)
+            .column("Packets", |it| it.packets)
+            .column("Forwarded", |it| it.forwarded)
+            .column("Handed over", |it| it.handed_over)
+            .column("Queue", |it| it.queue_depth)
+            .render(options.rows);
         if let Some(average) = average(&self.processors) {
             let _infallible = writeln!(text, "Average utilization {}", percent(average));
         }
         // An older node reports no actors.
         if !self.actors.is_empty() {
-            let rows = self.actors.iter().map(actor_row);
-            let table = Table::with_rows(["Actor", "Events", "Stalled for"], rows);
+            let table = Columns::of(&self.actors)
+                .column("Actor", |it| &it.name)
+                .column("Events", |it| it.events)
+                .optional("Stalled for", |it| {
+                    it.stalled_for_ms.map(format_duration_ms)
+                });
             text.extend(["\n", &table.render(options.rows)]);
         }
         text
     }
 }
 
-fn actor_row(actor: &ActorStatus) -> [String; 3] {
-    let stalled_for = or_unknown(actor.stalled_for_ms.map(format_duration_ms));
-    [actor.name.clone(), actor.events.to_string(), stalled_for]
-}
-
 /// The mean utilization of the processors that report one, or `None` if none does.
 fn average(processors: &[Processor]) -> Option<f64> {
-    let known = || {
-        processors
-            .iter()
-            .filter_map(|processor| processor.utilization_percent)
-    };
-    let count = u32::try_from(known().count())
-        .ok()
-        .filter(|count| *count > 0)?;
-    Some(known().sum::<f64>() / f64::from(count))
+    let known = || processors.iter().filter_map(|it| it.utilization_percent);
+    let count = u32::try_from(known().count()).ok()?;
+    (count > 0).then(|| known().sum::<f64>() / f64::from(count))
 }
 
 fn percent(value: f64) -> String {

@@ -1,39 +1,21 @@
 //! Renders `show redundancy-groups`: each group's state on both nodes and its tracked objects.
 
 use core::fmt::Write as _;
+use core::iter::repeat;
 
-use proto::ops::{GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedNeighbor};
+use proto::ops::{RedundancyGroup, RedundancyGroupsReply, TrackedNeighbor};
 
 use crate::args::Rows;
-use crate::render::{Table, format_timestamp, or_unknown};
+use crate::render::{Columns, format_timestamp, yes_no};
 use crate::view::{View, ViewOptions};
 
 impl View for RedundancyGroupsReply {
     fn body(&self, options: ViewOptions) -> String {
-        let mut text = Table::with_rows(
-            [
-                "Group",
-                "Node",
-                "State",
-                "Epoch",
-                "Priority",
-                "Preempt",
-                "Interfaces",
-                "Transitions",
-                "Last change",
-                "Cause",
-            ],
-            self.groups.iter().flat_map(nodes),
-        )
-        .render(options.rows);
+        let mut text = nodes(&self.groups, options.rows);
         text.push('\n');
         for group in &self.groups {
-            let RedundancyGroup {
-                name,
-                revert_policy,
-                placement,
-                ..
-            } = group;
+            let (name, revert_policy, placement) =
+                (&group.name, &group.revert_policy, &group.placement);
             let _infallible = writeln!(
                 text,
                 "Placement of {name} (revert policy {revert_policy}): {placement}"
@@ -45,42 +27,10 @@ impl View for RedundancyGroupsReply {
         }
         if self.groups.iter().any(|group| !group.conditions.is_empty()) {
             text.push_str("\nTracked local conditions\n");
-            let rows = self.groups.iter().flat_map(conditions);
-            let table = Table::with_rows(["Group", "Condition", "Weight", "State"], rows);
-            text.push_str(&table.render(options.rows));
+            text.push_str(&conditions(&self.groups, options.rows));
         }
         text
     }
-}
-
-fn conditions(group: &RedundancyGroup) -> impl Iterator<Item = [String; 4]> {
-    group.conditions.iter().map(|it| {
-        [
-            group.name.clone(),
-            it.name.clone(),
-            it.weight.to_string(),
-            it.state.clone(),
-        ]
-    })
-}
-
-fn nodes(group: &RedundancyGroup) -> impl Iterator<Item = [String; 10]> {
-    let row = |node: &GroupMember| {
-        let (configured, effective) = (node.priority_configured, node.priority_effective);
-        [
-            group.name.clone(),
-            node.name.clone(),
-            node.state.clone(),
-            node.epoch.clone(),
-            format!("{configured} / {effective}"),
-            if group.preempt { "yes" } else { "no" }.to_owned(),
-            group.interfaces.join(", "),
-            or_unknown(node.transitions),
-            or_unknown(node.last_change_unix_ms.map(format_timestamp)),
-            or_unknown(node.last_cause.as_ref()),
-        ]
-    };
-    group.nodes.iter().map(row)
 }
 
 /// Describes the probe target of a tracked neighbor: address, TCP port, HTTP path and last HTTP status.
@@ -89,50 +39,61 @@ fn probe_target(neighbor: &TrackedNeighbor) -> String {
         Some(neighbor.address.clone()),
         neighbor.tcp_port.map(|port| format!("tcp {port}")),
         neighbor.http_path.clone(),
-        neighbor
-            .http_status
-            .map(|status| format!("(last {status})")),
+        neighbor.http_status.map(|it| format!("(last {it})")),
     ];
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
+fn nodes(groups: &[RedundancyGroup], rows: Rows) -> String {
+    let members = groups.iter().flat_map(|it| repeat(it).zip(&it.nodes));
+    Columns::of(members)
+        .column("Group", |(group, _)| &group.name)
+        .column("Node", |(_, it)| &it.name)
+        .column("State", |(_, it)| &it.state)
+        .column("Epoch", |(_, it)| &it.epoch)
+        .column("Priority", |(_, it)| {
+            format!("{} / {}", it.priority_configured, it.priority_effective)
+        })
+        .column("Preempt", |(group, _)| yes_no(group.preempt))
+        .column("Interfaces", |(group, _)| group.interfaces.join(", "))
+        .optional("Transitions", |(_, it)| it.transitions)
+        .optional("Last change", |(_, it)| {
+            it.last_change_unix_ms.map(format_timestamp)
+        })
+        .optional("Cause", |(_, it)| it.last_cause.as_ref())
+        .render(rows)
+}
+
 fn tracked(groups: &[RedundancyGroup], rows: Rows) -> String {
-    let row = |group: &RedundancyGroup, neighbor: &TrackedNeighbor| {
-        let bfd = neighbor.bfd.as_ref();
-        let detection = bfd.and_then(|bfd| bfd.detection_time_us);
-        [
-            group.name.clone(),
-            probe_target(neighbor),
-            or_unknown(neighbor.gateway.as_ref()),
-            neighbor.device.clone(),
-            neighbor.weight.to_string(),
-            neighbor.state.clone(),
-            neighbor.asked.to_string(),
-            neighbor.answered.to_string(),
-            or_unknown(neighbor.last_answer_unix_ms.map(format_timestamp)),
-            or_unknown(bfd.map(|bfd| &bfd.state)),
-            or_unknown(detection.map(|us| format!("{} ms", us / 1_000))),
-        ]
-    };
-    let neighbors = groups.iter().flat_map(|group| {
-        let tracked = group.tracked.iter();
-        tracked.map(move |neighbor| row(group, neighbor))
-    });
-    Table::with_rows(
-        [
-            "Group",
-            "Neighbor",
-            "Via",
-            "Device",
-            "Weight",
-            "State",
-            "Probes",
-            "Replies",
-            "Last reply",
-            "BFD",
-            "Detection",
-        ],
-        neighbors,
-    )
-    .render(rows)
+    let neighbors = groups.iter().flat_map(|it| repeat(it).zip(&it.tracked));
+    Columns::of(neighbors)
+        .column("Group", |(group, _)| &group.name)
+        .column("Neighbor", |(_, it)| probe_target(it))
+        .optional("Via", |(_, it)| it.gateway.as_ref())
+        .column("Device", |(_, it)| &it.device)
+        .column("Weight", |(_, it)| it.weight)
+        .column("State", |(_, it)| &it.state)
+        .column("Probes", |(_, it)| it.asked)
+        .column("Replies", |(_, it)| it.answered)
+        .optional("Last reply", |(_, it)| {
+            it.last_answer_unix_ms.map(format_timestamp)
+        })
+        .optional("BFD", |(_, it)| Some(&it.bfd.as_ref()?.state))
+        .optional("Detection", |(_, it)| {
+            Some(format!(
+                "{} ms",
+                it.bfd.as_ref()?.detection_time_us? / 1_000
+            ))
+        })
+        .render(rows)
+}
+
+fn conditions(groups: &[RedundancyGroup], rows: Rows) -> String {
+    let conditions = groups.iter().flat_map(|it| repeat(it).zip(&it.conditions));
+    Columns::of(conditions)
+        .column("Group", |(group, _)| &group.name)
+        .column("Condition", |(_, it)| &it.name)
+        .column("Weight", |(_, it)| it.weight)
+        .column("State", |(_, it)| &it.state)
+        .render(rows)
 }

@@ -41,7 +41,7 @@ impl View for SwitchoverReply {
                 "Node {to} could take over{groups} now, with {sessions} {noun}. Nothing was done.\n"
             ),
         };
-        done + &complaints(&self.checks)
+        done + &failed_checks(&self.checks)
     }
 }
 
@@ -67,7 +67,7 @@ impl View for MaintenanceReply {
              {role}Run 'tandem request ha maintenance --end' when the work is done.\n\
              {}",
             format_timestamp(until),
-            complaints(&self.checks)
+            failed_checks(&self.checks)
         )
     }
 }
@@ -111,12 +111,12 @@ impl View for DrillReply {
         };
         format!(
             "{why}{went}{loss}\nSessions: {sessions_before} before, {sessions_after} now.\n{}",
-            complaints(&self.checks)
+            failed_checks(&self.checks)
         )
     }
 }
 
-pub(super) fn complaints(checks: &[FailedCheck]) -> String {
+pub(super) fn failed_checks(checks: &[FailedCheck]) -> String {
     checks.iter().fold(String::new(), |text, check| {
         let next = &check.next_step;
         text + &format!("Failed check: {}. Next: {next}.\n", check.found)

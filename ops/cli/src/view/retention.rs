@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use proto::ops::{
-    KeptMetric, RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
-};
+use proto::ops::{RetentionReply, SeriesHistory, StatPoint, StatsHistoryReply};
 use types::retention::format_span;
 
 use super::stats::{capitalize, format_metric_value, titled};
-use crate::render::{Table, format_timestamp, or_unknown, render, size};
+use crate::render::{Columns, format_timestamp, or_unknown, render, size};
 use crate::view::{View, ViewOptions};
 
 /// Sparkline characters, from zero to the highest value.
@@ -20,42 +18,24 @@ impl View for StatsHistoryReply {
     fn body(&self, options: ViewOptions) -> String {
         let row = |it: &SeriesHistory| {
             let whole = it.whole.unwrap_or_default();
-            let figures = [
-                whole.min,
-                whole.sum / f64::from(whole.count.max(1)),
-                whole.max,
-            ]
-            .map(format_metric_value);
-            let value = self
-                .function
-                .as_ref()
-                .map(|_| or_unknown(it.value.map(format_metric_value)));
-            let names = [&it.metric, &it.node]
-                .into_iter()
-                .chain(&it.labels)
-                .chain([&it.unit])
-                .cloned();
-            names
-                .chain(figures)
-                .chain(value)
-                .chain([trend(it)])
-                .collect::<Vec<_>>()
+            let average = whole.sum / f64::from(whole.count.max(1));
+            let figures = [whole.min, average, whole.max].map(format_metric_value);
+            let mut row = vec![it.metric.clone(), it.node.clone()];
+            row.extend(it.labels.iter().chain([&it.unit]).cloned().chain(figures));
+            if self.function.is_some() {
+                row.push(or_unknown(it.value.map(format_metric_value)));
+            }
+            row.push(trend(it));
+            row
         };
         let rows: Vec<_> = self.series.iter().map(row).collect();
         let labels: Vec<_> = self.labels.iter().map(|label| capitalize(label)).collect();
-        let titles = ["Metric", "Node"]
-            .into_iter()
-            .chain(labels.iter().map(String::as_str));
-        let titles: Vec<_> = titles
-            .chain(["Unit", "Min", "Avg", "Max"])
-            .chain(self.function.as_deref())
-            .chain(["Trend"])
-            .collect();
-        let table = render(
-            &titles,
-            &rows.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-            options.rows,
-        );
+        let mut titles = vec!["Metric", "Node"];
+        titles.extend(labels.iter().map(String::as_str));
+        titles.extend(["Unit", "Min", "Avg", "Max"]);
+        titles.extend(self.function.as_deref());
+        titles.push("Trend");
+        let table = render(&titles, &rows, options.rows);
         let since = format!(
             "Since {}, from the {} tier.\n",
             format_timestamp(self.from_unix_ms),
@@ -105,10 +85,8 @@ fn gaps(all: &[SeriesHistory]) -> String {
         .into_iter()
         .filter_map(|node| all.iter().filter(|it| it.node == *node).min_by_key(lacking))
     {
-        let (node, earlier) = (
-            &series.node,
-            series.gaps.len().saturating_sub(MAX_SHOWN_GAPS),
-        );
+        let node = &series.node;
+        let earlier = series.gaps.len().saturating_sub(MAX_SHOWN_GAPS);
         lines.extend((earlier > 0).then(|| format!("Node {node} has {earlier} earlier gaps.\n")));
         for gap in series.gaps.iter().skip(earlier) {
             lines.push(format!(
@@ -125,37 +103,25 @@ impl View for RetentionReply {
     fn body(&self, options: ViewOptions) -> String {
         let span =
             |ms: Option<u64>| or_unknown(ms.map(|ms| format_span(Duration::from_millis(ms))));
-        let tier = |it: &RetentionTier| {
-            let (enabled, since) = (
-                it.interval_ms.is_some().to_string(),
-                or_unknown(it.since_unix_ms.map(format_timestamp)),
-            );
-            [
-                it.tier.clone(),
-                it.of_node.clone(),
-                enabled,
-                span(it.interval_ms),
-                span(it.duration_ms),
-                it.series.to_string(),
-                size(it.disk_bytes),
-                since,
-            ]
-        };
-        let titles = [
-            "Tier", "Node", "Enabled", "Interval", "Duration", "Series", "Disk", "Oldest",
-        ];
-        let tiers = Table::with_rows(titles, self.tiers.iter().map(tier)).render(options.rows);
-        let kept = |it: &KeptMetric| {
-            [&it.profile, &it.retention, &it.metric, &it.description].map(Clone::clone)
-        };
+        let tiers = Columns::of(&self.tiers)
+            .column("Tier", |it| &it.tier)
+            .column("Node", |it| &it.of_node)
+            .column("Enabled", |it| it.interval_ms.is_some())
+            .column("Interval", |it| span(it.interval_ms))
+            .column("Duration", |it| span(it.duration_ms))
+            .column("Series", |it| it.series)
+            .column("Disk", |it| size(it.disk_bytes))
+            .optional("Oldest", |it| it.since_unix_ms.map(format_timestamp))
+            .render(options.rows);
         let kept = if self.kept.is_empty() {
             "No metrics-profile is in use: only the short tier is recorded.\n".to_owned()
         } else {
-            Table::with_rows(
-                ["Profile", "Retention", "Metric", "Description"],
-                self.kept.iter().map(kept),
-            )
-            .render(options.rows)
+            Columns::of(&self.kept)
+                .column("Profile", |it| &it.profile)
+                .column("Retention", |it| &it.retention)
+                .column("Metric", |it| &it.metric)
+                .column("Description", |it| &it.description)
+                .render(options.rows)
         };
         format!(
             "{tiers}Limit: {} series per node.\n\n{kept}",

@@ -2,32 +2,34 @@
 
 use core::fmt::Write as _;
 
-use proto::ops::{
-    BgpNeighbor, ClearBgpReply, OspfNeighbor, RestartRoutingReply, RouteSweep, RoutingDaemon,
-    RoutingProtocol, RoutingReply,
-};
+use proto::ops::{ClearBgpReply, RestartRoutingReply, RouteSweep, RoutingReply};
 
-use crate::render::{Table, UNKNOWN, format_duration_ms, format_timestamp, or_unknown, uptime};
+use crate::render::{Columns, format_duration_ms, format_timestamp, uptime, yes_no};
 use crate::view::{View, ViewOptions};
 
 impl View for RoutingReply {
     fn body(&self, options: ViewOptions) -> String {
         let mut text = placement_summary(self);
         if self.is_here {
-            let titles = [
-                "Protocol",
-                "State",
-                "Since",
-                "Routes",
-                "Stale",
-                "Hold Left",
-                "Waits For",
-            ];
-            text +=
-                &Table::with_rows(titles, self.protocols.iter().map(protocol)).render(options.rows);
-            let titles = ["Daemon", "Process", "Up", "Failures", "Last Failure"];
+            text += &Columns::of(&self.protocols)
+                .column("Protocol", |it| &it.name)
+                .column("State", |it| &it.state)
+                .column("Since", |it| format_timestamp(it.since_unix_ms))
+                .column("Routes", |it| it.routes)
+                .column("Stale", |it| it.stale)
+                .optional("Hold Left", |it| it.hold_left_ms.map(format_duration_ms))
+                .optional("Waits For", |it| {
+                    Some(it.awaits.join("\n")).filter(|it| !it.is_empty())
+                })
+                .render(options.rows);
             text.push('\n');
-            text += &Table::with_rows(titles, self.daemons.iter().map(daemon)).render(options.rows);
+            text += &Columns::of(&self.daemons)
+                .column("Daemon", |it| &it.name)
+                .optional("Process", |it| it.process_id)
+                .optional("Up", |it| it.uptime_ms.map(uptime))
+                .column("Failures", |it| it.failures)
+                .optional("Last Failure", |it| it.last_failure.as_ref())
+                .render(options.rows);
         }
         if !self.sweeps.is_empty() {
             text.push('\n');
@@ -60,56 +62,32 @@ impl View for RestartRoutingReply {
 
 /// `show bgp summary`.
 pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String {
-    let row = |neighbor: &BgpNeighbor| {
-        let yes_no = |is_so| match neighbor.uptime_ms {
-            None => UNKNOWN,
-            Some(_) if is_so => "yes",
-            Some(_) => "no",
-        };
-        [
-            neighbor.address.clone(),
-            neighbor.remote_as.to_string(),
-            neighbor.state.clone(),
-            or_unknown(neighbor.uptime_ms.map(uptime)),
-            neighbor.prefixes_accepted.to_string(),
-            neighbor.prefixes_sent.to_string(),
-            yes_no(neighbor.graceful_restart).to_owned(),
-            yes_no(neighbor.end_of_rib).to_owned(),
-            or_unknown(
-                neighbor
-                    .last_reset
-                    .as_ref()
-                    .filter(|_| neighbor.uptime_ms.is_none()),
-            ),
-        ]
-    };
-    let titles = [
-        "Neighbor",
-        "AS",
-        "State",
-        "Up",
-        "Accepted",
-        "Announced",
-        "Graceful Restart",
-        "End-of-RIB",
-        "Last Reset",
-    ];
-    let table = Table::with_rows(titles, reply.bgp_neighbors.iter().map(row));
+    let table = Columns::of(&reply.bgp_neighbors)
+        .column("Neighbor", |it| &it.address)
+        .column("AS", |it| it.remote_as)
+        .column("State", |it| &it.state)
+        .optional("Up", |it| it.uptime_ms.map(uptime))
+        .column("Accepted", |it| it.prefixes_accepted)
+        .column("Announced", |it| it.prefixes_sent)
+        .optional("Graceful Restart", |it| {
+            it.uptime_ms.map(|_| yes_no(it.graceful_restart))
+        })
+        .optional("End-of-RIB", |it| {
+            it.uptime_ms.map(|_| yes_no(it.end_of_rib))
+        })
+        .optional("Last Reset", |it| {
+            it.last_reset.as_ref().filter(|_| it.uptime_ms.is_none())
+        });
     table_if_local(reply, || table.render(options.rows))
 }
 
 /// `show ospf neighbors`.
 pub(crate) fn ospf_neighbors(reply: &RoutingReply, options: ViewOptions) -> String {
-    let row = |neighbor: &OspfNeighbor| {
-        [
-            neighbor.router_id.clone(),
-            format!("ospfv{}", neighbor.version),
-            neighbor.interface.clone(),
-            neighbor.state.clone(),
-        ]
-    };
-    let titles = ["Neighbor", "Protocol", "Interface", "State"];
-    let table = Table::with_rows(titles, reply.ospf_neighbors.iter().map(row));
+    let table = Columns::of(&reply.ospf_neighbors)
+        .column("Neighbor", |it| &it.router_id)
+        .column("Protocol", |it| format!("ospfv{}", it.version))
+        .column("Interface", |it| &it.interface)
+        .column("State", |it| &it.state);
     table_if_local(reply, || table.render(options.rows))
 }
 
@@ -147,38 +125,22 @@ fn placement_summary(reply: &RoutingReply) -> String {
     text
 }
 
-fn protocol(protocol: &RoutingProtocol) -> [String; 7] {
-    [
-        protocol.name.clone(),
-        protocol.state.clone(),
-        format_timestamp(protocol.since_unix_ms),
-        protocol.routes.to_string(),
-        protocol.stale.to_string(),
-        or_unknown(protocol.hold_left_ms.map(format_duration_ms)),
-        or_unknown(Some(protocol.awaits.join("\n")).filter(|it| !it.is_empty())),
-    ]
-}
-
-fn daemon(daemon: &RoutingDaemon) -> [String; 5] {
-    [
-        daemon.name.clone(),
-        or_unknown(daemon.process_id),
-        or_unknown(daemon.uptime_ms.map(uptime)),
-        daemon.failures.to_string(),
-        or_unknown(daemon.last_failure.as_ref()),
-    ]
-}
-
 /// Formats the sweeps of stale routes as a table, in the given order.
 pub(super) fn sweeps<'a>(
     all: impl IntoIterator<Item = &'a RouteSweep>,
     options: ViewOptions,
 ) -> String {
-    let titles = ["Swept At", "Protocol", "Held", "Swept", "Kept", "Reason"];
-    Table::with_rows(titles, all.into_iter().map(sweep)).render(options.rows)
+    Columns::of(all)
+        .column("Swept At", |it| format_timestamp(it.unix_ms))
+        .column("Protocol", |it| &it.protocol)
+        .column("Held", |it| format_duration_ms(it.held_ms))
+        .column("Swept", |it| it.swept)
+        .column("Kept", |it| it.kept)
+        .column("Reason", sweep_reason)
+        .render(options.rows)
 }
 
-fn sweep(sweep: &RouteSweep) -> [String; 6] {
+fn sweep_reason(sweep: &RouteSweep) -> String {
     let awaited = sweep.awaited.iter().map(|it| format!("without {it}"));
     let lost = sweep.without_graceful_restart.iter();
     let lost = lost.map(|it| {
@@ -188,17 +150,7 @@ fn sweep(sweep: &RouteSweep) -> [String; 6] {
             format_duration_ms(it.away_ms)
         )
     });
-    let why: Vec<_> = [sweep.cause.clone()]
-        .into_iter()
-        .chain(awaited)
-        .chain(lost)
-        .collect();
-    [
-        format_timestamp(sweep.unix_ms),
-        sweep.protocol.clone(),
-        format_duration_ms(sweep.held_ms),
-        sweep.swept.to_string(),
-        sweep.kept.to_string(),
-        why.join("\n"),
-    ]
+    let mut lines = vec![sweep.cause.clone()];
+    lines.extend(awaited.chain(lost));
+    lines.join("\n")
 }

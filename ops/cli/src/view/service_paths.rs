@@ -2,56 +2,49 @@
 
 use proto::ops::{ServicePath, ServicePathsReply};
 
-use crate::render::{Table, micros, or_unknown};
+use crate::render::{Columns, micros};
 use crate::view::{View, ViewOptions};
 
 impl View for ServicePathsReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         if self.paths.is_empty() {
             return "This router has no service-route.\n".to_owned();
         }
-        let titles = [
-            "Service",
-            "Route",
-            "Interface",
-            "Destination",
-            "Tenants",
-            "Priority",
-            "Weight",
-            "State",
-            "Round Trip",
-        ];
-        Table::with_rows(titles, self.paths.iter().map(row)).render(look.rows)
+        Columns::of(&self.paths)
+            .column("Service", |it| &it.service)
+            .column("Route", |it| &it.service_route)
+            .optional("Interface", |it| it.interface.as_ref())
+            .column("Destination", destination)
+            .optional("Tenants", |it| {
+                (!it.tenants.is_empty()).then(|| it.tenants.join(", "))
+            })
+            .optional("Priority", |it| it.priority)
+            .optional("Weight", |it| it.weight)
+            .column("State", state)
+            .optional("Round Trip", |it| {
+                it.probes
+                    .iter()
+                    .filter_map(|probe| probe.round_trip_us)
+                    .min()
+                    .map(micros)
+            })
+            .render(options.rows)
     }
 }
 
-fn row(path: &ServicePath) -> [String; 9] {
-    let destination = match (&path.nat_target, &path.gateway) {
+fn destination(path: &ServicePath) -> String {
+    match (&path.nat_target, &path.gateway) {
         (Some(target), _) => target.clone(),
         (None, Some(gateway)) => format!("via {gateway}"),
         (None, None) if path.interface.is_some() => "on link".to_owned(),
         (None, None) => path.delivery.clone(),
-    };
-    let state = match &path.reason {
+    }
+}
+
+fn state(path: &ServicePath) -> String {
+    match &path.reason {
         Some(reason) => format!("{} ({reason})", path.state),
         None if !path.selected => format!("{} (backup)", path.state),
         None => path.state.clone(),
-    };
-    [
-        path.service.clone(),
-        path.service_route.clone(),
-        or_unknown(path.interface.as_ref()),
-        destination,
-        or_unknown((!path.tenants.is_empty()).then(|| path.tenants.join(", "))),
-        or_unknown(path.priority),
-        or_unknown(path.weight),
-        state,
-        or_unknown(
-            path.probes
-                .iter()
-                .filter_map(|it| it.round_trip_us)
-                .min()
-                .map(micros),
-        ),
-    ]
+    }
 }

@@ -4,38 +4,37 @@ use proto::ops::{Flow, Session, SessionsReply};
 
 use crate::args::Rows;
 use crate::failure::Failure;
-use crate::render::{Table, UNKNOWN, or_unknown, property_block, uptime};
+use crate::render::{Columns, or_unknown, property_block, uptime};
 use crate::view::{View, ViewOptions};
 
 impl View for SessionsReply {
     /// Ignores the row limit: the node has already applied it, to sessions rather than rows.
     fn body(&self, _: ViewOptions) -> String {
-        let lines = self.sessions.iter().flat_map(|session| {
+        let flows = self.sessions.iter().flat_map(|it| {
             [
-                flow_row(session, "fwd", session.forward.as_ref()),
-                flow_row(session, "rev", session.reverse.as_ref()),
+                (it, "fwd", it.forward.as_ref()),
+                (it, "rev", it.reverse.as_ref()),
             ]
         });
-        let titles = [
-            "Session Id",
-            "Dir",
-            "Service",
-            "Tenant",
-            "Dev Name",
-            "Proto",
-            "Src IP",
-            "Src Port",
-            "Dest IP",
-            "Dest Port",
-            "NAT IP",
-            "NAT Port",
-            "State",
-            "Timeout",
-            "Uptime",
-            "Packets",
-            "Bytes",
-        ];
-        Table::with_rows(titles, lines).render(Rows::All) + &count_footer(self)
+        let table = Columns::of(flows)
+            .column("Session Id", |(it, ..)| &it.id)
+            .column("Dir", |(_, direction, _)| direction)
+            .column("Service", |(it, ..)| &it.service)
+            .column("Tenant", |(it, ..)| it.tenant.as_deref().unwrap_or(""))
+            .optional("Dev Name", |(.., flow)| Some(&flow?.interface))
+            .column("Proto", |(it, ..)| &it.protocol)
+            .optional("Src IP", |(.., flow)| Some(&flow?.src_ip))
+            .optional("Src Port", |(.., flow)| Some(flow?.src_port))
+            .optional("Dest IP", |(.., flow)| Some(&flow?.dst_ip))
+            .optional("Dest Port", |(.., flow)| Some(flow?.dst_port))
+            .optional("NAT IP", |(.., flow)| flow?.nat_ip.as_ref())
+            .optional("NAT Port", |(.., flow)| flow?.nat_port)
+            .column("State", |(it, ..)| &it.state)
+            .column("Timeout", |(it, ..)| format!("{} s", it.timeout_ms / 1_000))
+            .column("Uptime", |(it, ..)| uptime(it.uptime_ms))
+            .optional("Packets", |(.., flow)| Some(flow?.volume.as_ref()?.packets))
+            .optional("Bytes", |(.., flow)| Some(&flow?.volume.as_ref()?.bytes));
+        table.render(Rows::All) + &count_footer(self)
     }
 }
 
@@ -47,36 +46,20 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
             format!("{ip}:{port}")
         }
     };
-    let line = |it: &Session| {
-        let ends = it
-            .forward
-            .as_ref()
-            .map(|it| (end(&it.src_ip, it.src_port), end(&it.dst_ip, it.dst_port)));
-        // An SVR session's packets carry waypoint addresses, so show the original endpoints.
-        let (source, destination) = it
-            .peer
-            .as_ref()
-            .map(|it| (it.source.clone(), it.destination.clone()))
-            .or(ends)
-            .unwrap_or_default();
-        [
-            bit_rate(it.bits_per_second),
-            source,
-            destination,
-            it.protocol.clone(),
-            it.service.clone(),
-            it.tenant.clone().unwrap_or_default(),
-        ]
+    // An SVR session's packets carry waypoint addresses, so show the original endpoints.
+    let ends = |it: &Session| match (&it.peer, &it.forward) {
+        (Some(peer), _) => (peer.source.clone(), peer.destination.clone()),
+        (None, Some(it)) => (end(&it.src_ip, it.src_port), end(&it.dst_ip, it.dst_port)),
+        (None, None) => (String::new(), String::new()),
     };
-    let titles = [
-        "Bandwidth",
-        "Source",
-        "Destination",
-        "Protocol",
-        "Service",
-        "Tenant",
-    ];
-    let table = Table::with_rows(titles, reply.sessions.iter().map(line)).render(Rows::All);
+    let table = Columns::of(&reply.sessions)
+        .column("Bandwidth", |it| bit_rate(it.bits_per_second))
+        .column("Source", |it| ends(it).0)
+        .column("Destination", |it| ends(it).1)
+        .column("Protocol", |it| &it.protocol)
+        .column("Service", |it| &it.service)
+        .column("Tenant", |it| it.tenant.as_deref().unwrap_or(""))
+        .render(Rows::All);
     format!(
         "{table}{} of {} sessions match and carry traffic on node {}; a standby forwards none\n",
         reply.matched, reply.total, reply.node
@@ -99,7 +82,7 @@ fn bit_rate(bits: u64) -> String {
 /// Returns `reply` if it contains a session, and otherwise an error that session `id` does not exist.
 pub(crate) fn require_session(reply: SessionsReply, id: &str) -> Result<SessionsReply, Failure> {
     if reply.sessions.is_empty() {
-        return Err(Failure::CommandFailed(format!(
+        return Err(Failure::command(format!(
             "node {} has no session {id}: it may have ended",
             reply.node
         )));
@@ -109,16 +92,13 @@ pub(crate) fn require_session(reply: SessionsReply, id: &str) -> Result<Sessions
 
 pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
     let one = |it: &Session| {
+        let (owner, epoch) = (&it.owner_name, &it.epoch);
         let redundancy = match it.version {
             0 => "LOCAL".to_owned(),
-            version if !it.owner_name.is_empty() => format!(
-                "version {version} of node {}, epoch {}",
-                it.owner_name, it.epoch
-            ),
-            version => format!(
-                "version {version} of member {}, epoch {}",
-                it.owner, it.epoch
-            ),
+            version if !owner.is_empty() => {
+                format!("version {version} of node {owner}, epoch {epoch}")
+            }
+            version => format!("version {version} of member {}, epoch {epoch}", it.owner),
         };
         let left = it
             .expires_in_ms
@@ -151,47 +131,15 @@ fn flow(it: &Flow) -> String {
         .volume
         .as_ref()
         .map(|it| format!(", {} packets, {} bytes", it.packets, it.bytes));
-    let Flow {
-        interface,
-        src_ip,
-        src_port,
-        dst_ip,
-        dst_port,
-        ..
-    } = it;
     format!(
-        "on {interface} from {src_ip} port {src_port} to {dst_ip} port {dst_port}{}{}",
-        nat.unwrap_or_default(),
-        volume.unwrap_or_default()
-    )
+        "on {} from {} port {} to {} port {}",
+        it.interface, it.src_ip, it.src_port, it.dst_ip, it.dst_port
+    ) + &nat.unwrap_or_default()
+        + &volume.unwrap_or_default()
 }
 
 /// The footer of the session table, with the numbers of shown, matching and total sessions.
 pub(super) fn count_footer(reply: &SessionsReply) -> String {
     let (shown, matched, total) = (reply.sessions.len(), reply.matched, reply.total);
     format!("{shown} of {matched} matching sessions are shown, {total} are in the table\n")
-}
-
-fn flow_row(session: &Session, direction: &str, flow: Option<&Flow>) -> [String; 17] {
-    let text = |value: fn(&Flow) -> String| flow.map_or_else(|| UNKNOWN.to_owned(), value);
-    let volume = flow.and_then(|flow| flow.volume.as_ref());
-    [
-        session.id.clone(),
-        direction.to_owned(),
-        session.service.clone(),
-        session.tenant.clone().unwrap_or_default(),
-        text(|flow| flow.interface.clone()),
-        session.protocol.clone(),
-        text(|flow| flow.src_ip.clone()),
-        text(|flow| flow.src_port.to_string()),
-        text(|flow| flow.dst_ip.clone()),
-        text(|flow| flow.dst_port.to_string()),
-        text(|flow| or_unknown(flow.nat_ip.as_ref())),
-        text(|flow| or_unknown(flow.nat_port)),
-        session.state.clone(),
-        format!("{} s", session.timeout_ms / 1_000),
-        uptime(session.uptime_ms),
-        or_unknown(volume.map(|volume| volume.packets)),
-        or_unknown(volume.map(|volume| &volume.bytes)),
-    ]
 }

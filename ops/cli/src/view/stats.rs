@@ -10,37 +10,22 @@ use crate::view::{View, ViewOptions};
 
 impl View for StatsReply {
     fn body(&self, options: ViewOptions) -> String {
-        let values: Vec<_> = self
-            .stats
-            .iter()
-            .map(|stat| format_metric_value(stat.value))
-            .collect();
+        let value = |stat: &Stat| format_metric_value(stat.value);
+        let values: Vec<_> = self.stats.iter().map(value).collect();
         let width = values.iter().map(String::len).max().unwrap_or(0);
         let cells = |(stat, value): (&Stat, &String)| {
-            let metric = [stat.metric.clone(), self.node.clone()];
-            let labels = stat.labels.iter().cloned();
-            metric
-                .into_iter()
-                .chain(labels)
-                .chain([format!("{value:>width$}")])
-                .collect::<Vec<_>>()
+            let mut row = vec![stat.metric.clone(), self.node.clone()];
+            row.extend_from_slice(&stat.labels);
+            row.push(format!("{value:>width$}"));
+            row
         };
-        let rows = self.stats.iter().zip(&values).map(cells);
-        let rows: Vec<_> = rows.collect();
-        let rows: Vec<_> = rows.iter().map(Vec::as_slice).collect();
+        let rows: Vec<_> = self.stats.iter().zip(&values).map(cells).collect();
         let labels: Vec<_> = self.labels.iter().map(|label| capitalize(label)).collect();
-        let labels = labels.iter().map(String::as_str);
-        let titles = ["Metric", "Node"]
-            .into_iter()
-            .chain(labels)
-            .chain(["Value"]);
-        let table = render(&titles.collect::<Vec<_>>(), &rows, options.rows);
-        let cleared = self.cleared_unix_ms.map(|at| {
-            format!(
-                "You last cleared these counters at {}.\n",
-                format_timestamp(at)
-            )
-        });
+        let mut titles = vec!["Metric", "Node"];
+        titles.extend(labels.iter().map(String::as_str).chain(["Value"]));
+        let table = render(&titles, &rows, options.rows);
+        let cleared = self.cleared_unix_ms.map(format_timestamp);
+        let cleared = cleared.map(|at| format!("You last cleared these counters at {at}.\n"));
         titled(&self.title, &(table + &cleared.unwrap_or_default()))
     }
 }
@@ -68,22 +53,14 @@ pub(crate) fn catalog(json: bool) -> String {
     }
     let page = |family: Family| {
         let table = family.table();
-        let labels = table
-            .labels
-            .iter()
-            .flat_map(|label| [" [", label, " VALUE]"])
-            .collect::<String>();
+        let labels = table.labels.iter().flat_map(|it| [" [", it, " VALUE]"]);
+        let title = format!("/stats/{}{}", table.path, labels.collect::<String>());
         let row = |it: Metric| {
             [it.row.name, it.row.kind.as_str(), it.row.unit, it.row.help].map(str::to_owned)
         };
-        let rows = Table::with_rows(
-            ["Metric", "Kind", "Unit", "Description"],
-            family.metrics().map(row),
-        );
-        titled(
-            &format!("/stats/{}{labels}", table.path),
-            &rows.render(Rows::All),
-        )
+        let titles = ["Metric", "Kind", "Unit", "Description"];
+        let rows = Table::with_rows(titles, family.metrics().map(row));
+        titled(&title, &rows.render(Rows::All))
     };
     Family::ALL.map(page).join("\n")
 }

@@ -2,7 +2,7 @@
 
 use proto::ops::{HaReply, RoutingDaemon, RoutingReply, VersionReply};
 
-use crate::render::{Table, property_block, uptime};
+use crate::render::{Columns, Table, property_block, uptime};
 use crate::view::ViewOptions;
 
 const ROLE: &str = "combo";
@@ -40,19 +40,14 @@ pub(crate) fn connectivity(reply: &HaReply, options: ViewOptions) -> String {
 }
 
 pub(crate) fn internal_connectivity(reply: &HaReply, options: ViewOptions) -> String {
-    let rows = reply.links.iter().map(|link| {
-        let [local, remote] = node_names(reply);
-        let service = format!("heartbeats on {}", link.name);
-        [
-            local,
-            remote,
-            service,
-            link.remote.clone(),
-            link.state.clone(),
-        ]
-    });
-    let titles = ["Local Node", "Remote Node", "Service", "Address", "Message"];
-    Table::with_rows(titles, rows).render(options.rows)
+    let [local, remote] = node_names(reply);
+    Columns::of(&reply.links)
+        .column("Local Node", |_| &local)
+        .column("Remote Node", |_| &remote)
+        .column("Service", |it| format!("heartbeats on {}", it.name))
+        .column("Address", |it| &it.remote)
+        .column("Message", |it| &it.state)
+        .render(options.rows)
 }
 
 /// Renders `show system processes`. Only the routing daemons have a primary node.

@@ -6,9 +6,9 @@ use crate::render::Table;
 use crate::view::{View, ViewOptions};
 
 impl View for UpgradeReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let titles = ["Member", "Kind", "Software", "Supported versions"];
-        let table = Table::with_rows(titles, self.members.iter().map(row)).render(look.rows);
+        let table = Table::with_rows(titles, self.members.iter().map(row)).render(options.rows);
         let next = match &self.next_step {
             Some(step) => format!("Next step towards version {}: {step}.", self.target_version),
             None => format!(

@@ -46,7 +46,6 @@ pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: ViewOptions) -> Str
             .utilization_percent
             .map(|usage| format!("{}%", percent(usage)));
         let usage = usage.unwrap_or_else(|| UNKNOWN.to_owned());
-        // Writing to a String cannot fail.
         let _infallible = writeln!(text, "    {}:    {usage}", processor.thread);
     }
     text

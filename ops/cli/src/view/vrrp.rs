@@ -4,7 +4,7 @@ use core::fmt::Write as _;
 
 use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
 
-use crate::render::{Table, format_duration_ms, format_timestamp, micros, or_unknown};
+use crate::render::{Columns, format_duration_ms, format_timestamp, micros, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for VrrpReply {
@@ -13,99 +13,63 @@ impl View for VrrpReply {
             let blocks: Vec<_> = self.virtual_routers.iter().map(detail_block).collect();
             return blocks.join("\n");
         }
-        let row = |virtual_router: &VirtualRouter| {
-            let VirtualRouter {
-                priority_configured,
-                priority_effective,
-                ..
-            } = virtual_router;
-            [
-                self.node.clone(),
-                virtual_router.interface.clone(),
-                virtual_router.vrid.to_string(),
-                virtual_router.family.clone(),
-                virtual_router.state.clone(),
-                format!("{priority_configured} / {priority_effective}"),
-                format!("{} ms", virtual_router.interval_ms),
-                or_unknown(virtual_router.active_router.as_ref()),
-                virtual_router.transitions.to_string(),
-                or_unknown(virtual_router.last_change_unix_ms.map(format_timestamp)),
-                virtual_router.adverts_sent.to_string(),
-                virtual_router.adverts_received.to_string(),
-                virtual_router.adverts_invalid.to_string(),
-                virtual_router.garps_sent.to_string(),
-            ]
-        };
-        let titles = [
-            "Node",
-            "Interface",
-            "VRID",
-            "Family",
-            "State",
-            "Priority",
-            "Interval",
-            "Active router",
-            "Transitions",
-            "Last change",
-            "Sent",
-            "Received",
-            "Invalid",
-            "GARPs sent",
-        ];
-        Table::with_rows(titles, self.virtual_routers.iter().map(row)).render(options.rows)
+        Columns::of(&self.virtual_routers)
+            .column("Node", |_| &self.node)
+            .column("Interface", |it| &it.interface)
+            .column("VRID", |it| it.vrid)
+            .column("Family", |it| &it.family)
+            .column("State", |it| &it.state)
+            .column("Priority", |it| {
+                format!("{} / {}", it.priority_configured, it.priority_effective)
+            })
+            .column("Interval", |it| format!("{} ms", it.interval_ms))
+            .optional("Active router", |it| it.active_router.as_ref())
+            .column("Transitions", |it| it.transitions)
+            .optional("Last change", |it| {
+                it.last_change_unix_ms.map(format_timestamp)
+            })
+            .column("Sent", |it| it.adverts_sent)
+            .column("Received", |it| it.adverts_received)
+            .column("Invalid", |it| it.adverts_invalid)
+            .column("GARPs sent", |it| it.garps_sent)
+            .render(options.rows)
     }
 }
 
 /// Formats the details of one virtual router, in the order useful for troubleshooting.
 fn detail_block(router: &VirtualRouter) -> String {
-    let VirtualRouter {
-        interface,
-        vrid,
-        family,
-        ..
-    } = router;
+    let (interface, vrid, family) = (&router.interface, router.vrid, &router.family);
     let mut text = format!("{interface}: virtual router {vrid}, {family}\n");
-    for (name, value) in state_properties(router)
-        .into_iter()
-        .chain(advertisement_properties(router))
-    {
-        // Writing to a String cannot fail.
+    let properties = [state_properties(router), advertisement_properties(router)];
+    for (name, value) in properties.concat() {
         let _infallible = writeln!(text, "  {:<30}{value}", format!("{name}:"));
     }
     text
 }
 
 fn state_properties(router: &VirtualRouter) -> [(&'static str, String); 7] {
-    let VirtualRouter {
-        state,
-        transitions,
-        priority_configured,
-        priority_effective,
-        interval_ms,
-        ..
-    } = router;
+    let (configured, effective) = (router.priority_configured, router.priority_effective);
+    let priority = format!("{configured} configured, {effective} effective");
     let since = or_unknown(router.last_change_unix_ms.map(format_timestamp));
     let link = if router.link_up { "up" } else { "down" };
-    let time_limit = micros(router.down_interval_us);
-    let taken = match transitions {
+    let down_interval = micros(router.down_interval_us);
+    let interval = format!(
+        "{} ms, takes over after {down_interval}",
+        router.interval_ms
+    );
+    let taken = match router.transitions {
         0 => "never active".to_owned(),
         1 => "once active".to_owned(),
         more => format!("{more} times active"),
     };
     [
-        ("State", format!("{state} since {since}, {taken}")),
+        ("State", format!("{} since {since}, {taken}", router.state)),
         ("Device", format!("{}, link {link}", router.device)),
         ("Virtual addresses", router.addresses.join(", ")),
         ("Virtual MAC", router.mac.clone()),
         ("Primary address", router.source.clone()),
-        (
-            "Priority",
-            format!("{priority_configured} configured, {priority_effective} effective"),
-        ),
-        (
-            "Interval",
-            format!("{interval_ms} ms, takes over after {time_limit}"),
-        ),
+        ("Priority", priority),
+        ("Interval", interval),
     ]
 }
 
@@ -113,34 +77,23 @@ fn advertisement_properties(router: &VirtualRouter) -> [(&'static str, String); 
     let active = match &router.active_router {
         Some(active) if *active == router.source => "this node".to_owned(),
         active => {
-            let ago = or_unknown(
-                router
-                    .heard_ms
-                    .map(|ms| format!("heard {} ago", format_duration_ms(ms))),
-            );
+            let elapsed = router.heard_ms.map(format_duration_ms);
+            let ago = or_unknown(elapsed.map(|it| format!("heard {it} ago")));
             format!("{}, {ago}", or_unknown(active.as_ref()))
         }
     };
-    let (received, resigned) = (router.adverts_received, router.resignations_received);
+    let sent = format!("{}, {} failed", router.adverts_sent, router.send_errors);
+    let resigned = router.resignations_received;
+    let received = format!("{}, {resigned} with priority 0", router.adverts_received);
+    let mismatches = router.other_addresses.to_string();
+    let checksums = router.pseudo_header_checksums.to_string();
     [
         ("Active router", active),
-        (
-            "Sent",
-            format!("{}, {} failed", router.adverts_sent, router.send_errors),
-        ),
-        (
-            "Received",
-            format!("{received}, {resigned} with priority 0"),
-        ),
+        ("Sent", sent),
+        ("Received", received),
         ("Invalid", invalid(&router.invalid)),
-        (
-            "Address list mismatches",
-            router.other_addresses.to_string(),
-        ),
-        (
-            "Checksum with pseudo-header",
-            router.pseudo_header_checksums.to_string(),
-        ),
+        ("Address list mismatches", mismatches),
+        ("Checksum with pseudo-header", checksums),
         ("Announcements sent", router.garps_sent.to_string()),
     ]
 }

@@ -66,12 +66,8 @@ impl Link {
             })
             .peekable();
         subnets.peek()?;
-        Some(
-            subnets
-                .find(|it| it.contains(&address))
-                .unwrap_or(&address)
-                .prefix_len(),
-        )
+        let subnet = subnets.find(|it| it.contains(&address));
+        Some(subnet.unwrap_or(&address).prefix_len())
     }
 }
 
@@ -95,27 +91,18 @@ pub(super) fn collect(source: &mut Statement, report: &mut Report) -> Links {
             let Some((address, linux)) =
                 prefix(&entry.name).zip(device(entry).or(instance.value("interface")))
             else {
-                report.note(
-                    NoteKind::Dropped,
-                    entry,
-                    "it is not a literal address on a named interface",
-                );
+                let message = "it is not a literal address on a named interface";
+                report.note(NoteKind::Dropped, entry, message);
                 continue;
             };
             if matches!(address.addr(), IpAddr::V6(ip) if ip.is_unicast_link_local()) {
-                report.note(
-                    NoteKind::Dropped,
-                    entry,
-                    "Tandem derives its link-local addresses",
-                );
+                let message = "Tandem derives its link-local addresses";
+                report.note(NoteKind::Dropped, entry, message);
                 continue;
             }
             if entry.args.len() > device(entry).map_or(0, |_| 2) {
-                report.note(
-                    NoteKind::Changed,
-                    entry,
-                    "options other than 'dev' are not carried over",
-                );
+                let message = "options other than 'dev' are not carried over";
+                report.note(NoteKind::Changed, entry, message);
             }
             links
                 .entry(linux.to_owned())
@@ -124,14 +111,10 @@ pub(super) fn collect(source: &mut Statement, report: &mut Report) -> Links {
                 .push(address);
         }
     }
-    for entry in source
-        .all("static_ipaddress")
-        .into_iter()
-        .flat_map(|it| &it.body)
-    {
-        if let Some((link, own)) = device(entry)
-            .and_then(|it| links.get_mut(it))
-            .zip(prefix(&entry.name))
+    let lists = source.all("static_ipaddress");
+    for entry in lists.into_iter().flat_map(|it| &it.body) {
+        if let Some(link) = device(entry).and_then(|it| links.get_mut(it))
+            && let Some(own) = prefix(&entry.name)
             && link
                 .addresses
                 .iter()

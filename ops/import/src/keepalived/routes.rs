@@ -12,10 +12,8 @@ pub(super) fn convert(source: &mut Statement, links: &Links, router: &mut Statem
                 let Some(route) = route(entry, links) else {
                     return true;
                 };
-                router
-                    .enter("routing", &["default-instance"])
-                    .body
-                    .push(route);
+                let routing = router.enter("routing", &["default-instance"]);
+                routing.body.push(route);
                 false
             });
         }
@@ -48,13 +46,9 @@ fn route(entry: &Statement, links: &Links) -> Option<Statement> {
         other => other,
     })?;
     let distance = metric.saturating_add(1).min(254);
-    let mut route = Statement {
-        is_block: true,
-        ..Statement::new(
-            "static-route",
-            &[&destination.trunc().to_string(), &distance.to_string()],
-        )
-    };
+    let (destination, distance) = (destination.trunc().to_string(), distance.to_string());
+    let mut route = Statement::new("static-route", &[&destination, &distance]);
+    route.is_block = true;
     match gateway {
         _ if is_blackhole => route.set("blackhole", "true"),
         Some(gateway) => route.set("next-hop", &gateway.to_string()),

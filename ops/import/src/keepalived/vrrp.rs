@@ -30,11 +30,8 @@ pub(super) fn convert(
             .unwrap_or_else(|| placeholder("the virtual_router_id"));
         let [accepts, refuses, has_vmac] =
             ["accept", "no_accept", "use_vmac"].map(|it| !instance.take(it).is_empty());
-        for link in links
-            .values()
-            .filter(|it| it.instance == position)
-            .chain(own)
-        {
+        let addressed = links.values().filter(|it| it.instance == position);
+        for link in addressed.chain(own) {
             let vrrp = vrrp_of(router, "a", link);
             vrrp.set_default("vrid", &vrid);
             if !has_vmac {
@@ -45,13 +42,22 @@ pub(super) fn convert(
             }
         }
         match own {
-Some(link) if advertising.insert(&link.device) => {
-vrrp_of(router, "a", link).set("vrid", &vrid);
-advertise(instance, link, router);
-}
-Some(link) => report.note(NoteKind::Changed, instance, &format!("{} has one virtual router, so these addresses use the virtual_router_id of an earlier instance", link.device)),
-None => report.note(NoteKind::Changed, instance, "its interface has no virtual address and is left out; use that link for 'tandem cluster init --ha-link'"),
-}
+            Some(link) if advertising.insert(&link.device) => {
+                vrrp_of(router, "a", link).set("vrid", &vrid);
+                advertise(instance, link, router);
+            }
+            Some(link) => {
+                let message = format!(
+                    "{} has one virtual router, so these addresses use the virtual_router_id of an earlier instance",
+                    link.device
+                );
+                report.note(NoteKind::Changed, instance, &message);
+            }
+            None => {
+                let message = "its interface has no virtual address and is left out; use that link for 'tandem cluster init --ha-link'";
+                report.note(NoteKind::Changed, instance, message);
+            }
+        }
         instance.take_value("interface");
         for tracked in instance.all_mut("track_interface") {
             tracked
@@ -66,10 +72,8 @@ None => report.note(NoteKind::Changed, instance, "its interface has no virtual a
 /// If keepalived advertised only on a dedicated link, Tandem advertises in the largest subnet.
 fn ensure_advertisements(links: &Links, router: &mut Statement) {
     let shortest_prefix = |link: &Link| {
-        link.addresses
-            .iter()
-            .filter_map(|it| link.prefix_length(*it))
-            .min()
+        let addresses = link.addresses.iter();
+        addresses.filter_map(|it| link.prefix_length(*it)).min()
     };
     if router.all(UTILITY_ADDRESSES).is_empty()
         && let Some(largest) = links.values().min_by_key(|it| shortest_prefix(it))
@@ -98,27 +102,17 @@ fn vrrp_of<'a>(router: &'a mut Statement, node: &str, link: &Link) -> &'a mut St
 fn merge_groups(source: &mut Statement, report: &mut Report) {
     let first = source.value("vrrp_instance").unwrap_or_default().to_owned();
     let mut together = BTreeSet::new();
-    for list in source
-        .all_mut("vrrp_sync_group")
-        .into_iter()
-        .flat_map(|it| it.take("group"))
-    {
+    let groups = source.all_mut("vrrp_sync_group");
+    for list in groups.into_iter().flat_map(|it| it.take("group")) {
         let members = || list.body.iter().flat_map(Statement::words);
         if members().any(|it| it == first) {
             together.extend(members().map(str::to_owned));
         }
     }
-    for instance in source
-        .all("vrrp_instance")
-        .into_iter()
-        .skip(1)
-        .filter(|it| !together.contains(it.arg()))
-    {
-        report.note(
-            NoteKind::Changed,
-            instance,
-            &format!("it now fails over together with {first}"),
-        );
+    let others = source.all("vrrp_instance").into_iter().skip(1);
+    for instance in others.filter(|it| !together.contains(it.arg())) {
+        let message = format!("it now fails over together with {first}");
+        report.note(NoteKind::Changed, instance, &message);
     }
 }
 
@@ -147,13 +141,10 @@ fn common_settings(
             priority.arg()
         };
         vrrp.set("priority", value);
-        report.note(
-            NoteKind::Changed,
-            &priority,
-            &format!(
-                "node a has priority {value} and node b 100; compare with the other machine's file"
-            ),
+        let message = format!(
+            "node a has priority {value} and node b 100; compare with the other machine's file"
         );
+        report.note(NoteKind::Changed, &priority, &message);
     }
     if let Some(interval) = take_common(source, "advert_int") {
         let ms = interval.arg().parse::<f64>().map_or_else(
@@ -168,12 +159,8 @@ fn common_settings(
             .enter("redundancy-group", &["pair"])
             .enter("revert", &[]);
         revert.set("policy", "when-ready");
-        revert.set(
-            "hold-time",
-            take_common(source, "preempt_delay")
-                .as_ref()
-                .map_or("0", Statement::arg),
-        );
+        let delay = take_common(source, "preempt_delay");
+        revert.set("hold-time", delay.as_ref().map_or("0", Statement::arg));
     }
     vrrp
 }

@@ -133,17 +133,11 @@ pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mu
         matches!(statement.name.as_str(), "enabled" | "activate") && statement.arg() == "false";
     let is_lost = disables || hides_routes(statement) || protects(statement, is_access);
     if is_lost {
-        report.note(
-            NoteKind::Security,
-            statement,
-            "not carried over, and it may restrict access or protect traffic",
-        );
+        let message = "not carried over, and it may restrict access or protect traffic";
+        report.note(NoteKind::Security, statement, message);
     } else {
-        report.note(
-            NoteKind::Dropped,
-            statement,
-            "Tandem has no such setting in this block",
-        );
+        let message = "Tandem has no such setting in this block";
+        report.note(NoteKind::Dropped, statement, message);
     }
     is_lost
 }

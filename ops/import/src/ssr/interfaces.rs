@@ -37,12 +37,8 @@ fn is_ha_link(interface: &Statement) -> bool {
 
 fn convert_device(device: &mut Statement, report: &mut Report) {
     report.dropped(&device.take_if("network-interface", is_ha_link), HA_LINK);
-    report.dropped(
-        &device.take_if("network-interface", |it| {
-            it.value("enabled") == Some("false")
-        }),
-        "it is disabled",
-    );
+    let disabled = device.take_if("network-interface", Statement::is_disabled);
+    report.dropped(&disabled, "it is disabled");
     if device.child("interface-name").is_none() {
         let name = match device.take_value("pci-address") {
             Some(address) => placeholder(&format!("the Linux device at pci-address {address}")),
@@ -63,11 +59,8 @@ fn convert_device(device: &mut Statement, report: &mut Report) {
         if super::redundancy::is_shared(device) {
             report.dropped(&[vrrp], "all VLANs of a device follow one election");
         } else {
-            report.note(
-                NoteKind::Changed,
-                &vrrp,
-                "this election now moves all VLANs of the device",
-            );
+            let message = "this election now moves all VLANs of the device";
+            report.note(NoteKind::Changed, &vrrp, message);
             report.dropped(&device.take("vrrp"), "it is disabled");
             device.body.push(vrrp);
         }
@@ -76,10 +69,8 @@ fn convert_device(device: &mut Statement, report: &mut Report) {
 
 fn convert_interface(interface: &mut Statement, report: &mut Report) {
     interface.take_if("enabled", |it| it.arg() == "true");
-    report.dropped(
-        &interface.take_if("global-id", |it| it.arg().parse::<u16>().is_err()),
-        "it has more than 16 bits, so Tandem derives one",
-    );
+    let removed = interface.take_if("global-id", |it| it.arg().parse::<u16>().is_err());
+    report.dropped(&removed, "it has more than 16 bits, so Tandem derives one");
     for path in ["neighborhood port-range", "adjacency port-range"] {
         for range in interface.all_mut(path) {
             if let Some(start) = range.args.pop() {
@@ -94,14 +85,13 @@ fn convert_interface(interface: &mut Statement, report: &mut Report) {
 }
 
 fn drop_host_services(parent: &mut Statement, report: &mut Report) {
+    let disabled = parent.take_if("host-service", Statement::is_disabled);
+    report.dropped(&disabled, "it is disabled");
+    let removed = parent.take_if("host-service", |it| {
+        matches!(it.arg(), "netconf" | "snmp-server")
+    });
     report.dropped(
-        &parent.take_if("host-service", |it| it.value("enabled") == Some("false")),
-        "it is disabled",
-    );
-    report.dropped(
-        &parent.take_if("host-service", |it| {
-            matches!(it.arg(), "netconf" | "snmp-server")
-        }),
+        &removed,
         "Tandem has no such service, so the port stays closed",
     );
 }

@@ -19,31 +19,23 @@ pub(super) fn is_shared(device: &Statement) -> bool {
 
 /// Gives the devices with one `shared-phys-address` an unused VRID.
 fn enable_vrrp(router: &mut Statement, report: &mut Report) {
-    let used: BTreeSet<u8> = router
-        .all("node device-interface vrrp vrid")
-        .iter()
-        .flat_map(|it| it.arg().parse())
-        .collect();
+    let used = router.args_at("node device-interface vrrp vrid");
+    let used: BTreeSet<u8> = used.flat_map(str::parse).collect();
     let mut unused = (1..=255).rev().filter(|it| !used.contains(it));
     let mut vrids = BTreeMap::new();
     for device in router.all_mut("node device-interface") {
-        let Some(mac) = device
-            .child("shared-phys-address")
-            .filter(|_| !is_shared(device))
-        else {
+        let mac = device.child("shared-phys-address");
+        let Some(mac) = mac.filter(|_| !is_shared(device)) else {
             continue;
         };
         let vrid = vrids.entry(mac.arg().to_lowercase()).or_insert_with(|| {
             let vrid = unused
                 .next()
                 .map_or_else(|| placeholder("an unused VRID"), |it| it.to_string());
-            report.note(
-                NoteKind::Changed,
-                mac,
-                &format!(
-                    "VRRP now moves this address; check that VRID {vrid} is unused on the link"
-                ),
+            let message = format!(
+                "VRRP now moves this address; check that VRID {vrid} is unused on the link"
             );
+            report.note(NoteKind::Changed, mac, &message);
             vrid
         });
         let vrrp = device.enter("vrrp", &[]);
@@ -56,11 +48,8 @@ fn enable_vrrp(router: &mut Statement, report: &mut Report) {
 fn merge_groups(router: &mut Statement, report: &mut Report) {
     let mut priorities = BTreeMap::new();
     for mut group in router.take("redundancy-group") {
-        report.note(
-            NoteKind::Changed,
-            &group,
-            "merged into one group of all shared interfaces",
-        );
+        let message = "merged into one group of all shared interfaces";
+        report.note(NoteKind::Changed, &group, message);
         let priority = group
             .take_value("priority")
             .and_then(|it| it.parse::<u8>().ok());
@@ -77,11 +66,8 @@ fn merge_groups(router: &mut Statement, report: &mut Report) {
             }
         }
     }
-    if !router
-        .all("node device-interface")
-        .into_iter()
-        .any(is_shared)
-    {
+    let devices = router.all("node device-interface");
+    if !devices.into_iter().any(is_shared) {
         return;
     }
     if priorities.values().min() == priorities.values().max() {
@@ -98,7 +84,7 @@ fn merge_groups(router: &mut Statement, report: &mut Report) {
 /// Asks for a source address for advertisements in each `vrrp vlan`, and at least once per node.
 fn require_utility_addresses(node: &mut Statement) {
     let mut shared = node.all_mut("device-interface");
-    shared.retain(|it| is_shared(it) && it.value("enabled") != Some("false"));
+    shared.retain(|it| is_shared(it) && !it.is_disabled());
     for device in &mut shared {
         let vlan = device
             .child("vrrp")
@@ -110,12 +96,10 @@ fn require_utility_addresses(node: &mut Statement) {
             }
         }
     }
-    require_one(
-        shared
-            .into_iter()
-            .flat_map(|it| it.all_mut("network-interface address"))
-            .collect(),
-    );
+    let addresses = shared
+        .into_iter()
+        .flat_map(|it| it.all_mut("network-interface address"));
+    require_one(addresses.collect());
 }
 
 /// Picks the largest subnet, which is the most likely to have spare addresses.
@@ -127,11 +111,8 @@ fn require_one(addresses: Vec<&mut Statement>) {
         return;
     }
     let largest = addresses.into_iter().min_by_key(|it| {
-        (
-            it.value("prefix-length")
-                .and_then(|length| length.parse::<u8>().ok()),
-            it.arg().to_owned(),
-        )
+        let length = it.value("prefix-length").unwrap_or_default();
+        (length.parse::<u8>().ok(), it.arg().to_owned())
     });
     if let Some(address) = largest {
         address.set(

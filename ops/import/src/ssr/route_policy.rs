@@ -54,11 +54,8 @@ impl Policies {
             "routing-protocol redistribute policy",
             "ospf redistribute policy",
         ];
-        let mut names: BTreeSet<_> = paths
-            .iter()
-            .flat_map(|path| routing.all(path))
-            .map(|it| it.arg().to_owned())
-            .collect();
+        let names = paths.iter().flat_map(|path| routing.args_at(path));
+        let mut names: BTreeSet<_> = names.map(str::to_owned).collect();
         let local_as = routing
             .child("routing-protocol")
             .and_then(|it| it.value("local-as"))
@@ -96,14 +93,9 @@ impl Policies {
                 ),
                 _ => (NoteKind::Dropped, "no imported setting refers to it"),
             };
-            report.note(
-                kind,
-                &Statement {
-                    line: *line,
-                    ..Statement::new(keyword, &[name])
-                },
-                message,
-            );
+            let mut statement = Statement::new(keyword, &[name]);
+            statement.line = *line;
+            report.note(kind, &statement, message);
         }
     }
 
@@ -114,10 +106,8 @@ impl Policies {
     }
 
     fn convert(&mut self, name: &str, local_as: &str) -> Option<Statement> {
-        let (mut policy, source) = (
-            Statement::new("policy", &[name]),
-            self.lines("policy", name)?,
-        );
+        let mut policy = Statement::new("policy", &[name]);
+        let source = self.lines("policy", name)?;
         for (number, lines) in (1_u32..).zip(list_entries(&source, "statement")?) {
             let statement = policy.add("statement", &[&(number * 10).to_string()]);
             let is_additive = lines

@@ -13,10 +13,8 @@ pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &
     for routing in router.all_mut("routing") {
         for route in routing.all_mut("static-route") {
             if route.child("next-hop").is_some() {
-                report.dropped(
-                    &route.take("next-hop-interface"),
-                    "the next-hop determines the interface",
-                );
+                let removed = route.take("next-hop-interface");
+                report.dropped(&removed, "the next-hop determines the interface");
             }
         }
         for bgp in routing.all_mut("routing-protocol") {
@@ -27,23 +25,22 @@ pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &
         }
         let converted = policies.add_to(routing);
         let mut id = routing.value("router-id").map(str::to_owned);
-        for protocol in routing
-            .body
-            .iter_mut()
-            .filter(|it| it.name == "ospf" || it.name == "routing-protocol")
-        {
+        let is_protocol = |it: &&mut Statement| it.name == "ospf" || it.name == "routing-protocol";
+        for protocol in routing.body.iter_mut().filter(is_protocol) {
             id = id.or_else(|| protocol.take_value("router-id"));
             protocol.take_if("router-id", |it| Some(it.arg()) == id.as_deref());
+            let removed = protocol.take_if("redistribute", |it| it.arg() == "service");
             report.dropped(
-                &protocol.take_if("redistribute", |it| it.arg() == "service"),
+                &removed,
                 "announce the prefixes with 'network' or static routes",
             );
             // Without its policy, a redistribution would announce more than before.
+            let removed = protocol.take_if("redistribute", |it| {
+                it.value("policy")
+                    .is_some_and(|name| !converted.contains(name))
+            });
             report.dropped(
-                &protocol.take_if("redistribute", |it| {
-                    it.value("policy")
-                        .is_some_and(|name| !converted.contains(name))
-                }),
+                &removed,
                 "its policy is not carried over, so these routes are not announced",
             );
         }
@@ -57,10 +54,9 @@ pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &
 fn convert_peers(router: &mut Statement) {
     let mut names = BTreeMap::new();
     for peer in router.all_mut("peer") {
-        names.extend(
-            peer.take_value("router-name")
-                .map(|name| (peer.arg().to_owned(), name)),
-        );
+        if let Some(name) = peer.take_value("router-name") {
+            names.insert(peer.arg().to_owned(), name);
+        }
     }
     for peer in router.all_mut("service-route next-peer") {
         "peer".clone_into(&mut peer.name);
@@ -70,11 +66,8 @@ fn convert_peers(router: &mut Statement) {
         "node device-interface network-interface adjacency",
         "node device-interface network-interface adjacency peer",
     ] {
-        for peer in router
-            .all_mut(path)
-            .into_iter()
-            .filter_map(|it| it.args.last_mut())
-        {
+        let statements = router.all_mut(path).into_iter();
+        for peer in statements.filter_map(|it| it.args.last_mut()) {
             if let Some(name) = names.get(peer) {
                 peer.clone_from(name);
             }
@@ -97,10 +90,8 @@ fn write_probe_defaults(router: &mut Statement) {
 
 fn convert_ospf(ospf: &mut Statement) {
     ospf.take("instance");
-    ospf.args = vec![
-        ospf.take_value("version")
-            .unwrap_or_else(|| "ospfv2".to_owned()),
-    ];
+    let version = ospf.take_value("version");
+    ospf.args = vec![version.unwrap_or_else(|| "ospfv2".to_owned())];
     for restart in ospf.all_mut("graceful-restart") {
         if restart.child("restart-time").is_some() {
             restart.set_default("mode", "enabled");
@@ -120,11 +111,8 @@ fn convert_ospf(ospf: &mut Statement) {
 }
 
 fn convert_prefix_limit(neighbor: &mut Statement) {
-    for mut leaf in neighbor
-        .take("prefix-limit")
-        .into_iter()
-        .flat_map(|it| it.body)
-    {
+    let limits = neighbor.take("prefix-limit");
+    for mut leaf in limits.into_iter().flat_map(|it| it.body) {
         let name = match leaf.name.as_str() {
             "max-prefixes" => "maximum-prefixes",
             "shutdown-threshold-pct" => "maximum-prefixes-warning",

@@ -7,42 +7,28 @@ use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
 pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
-    let mut used: BTreeSet<_> = authority
-        .all("router node device-interface network-interface inter-router-security")
-        .iter()
-        .map(|it| it.arg().to_owned())
-        .collect();
+    let path = "router node device-interface network-interface inter-router-security";
+    let mut used: BTreeSet<_> = authority.args_at(path).map(str::to_owned).collect();
     convert_payload_policies(authority, !used.is_empty(), report);
-    used.extend(
-        authority
-            .all("service security")
-            .iter()
-            .map(|it| it.arg().to_owned()),
-    );
+    used.extend(authority.args_at("service security").map(str::to_owned));
     for router in authority.all_mut("router") {
         for policy in router.take("inter-node-security") {
             if router.all("node").len() > 1 {
-                report.note(
-                    NoteKind::Security,
-                    &policy,
-                    "cluster traffic uses TLS, but packets that cross an HA link are not encrypted",
-                );
+                let message =
+                    "cluster traffic uses TLS, but packets that cross an HA link are not encrypted";
+                report.note(NoteKind::Security, &policy, message);
             } else {
                 report.dropped(&[policy], "the router has one node");
             }
         }
     }
-    report.dropped(
-        &authority.take_if("security", |it| !used.contains(it.arg())),
-        "no interface or service uses it",
-    );
+    let removed = authority.take_if("security", |it| !used.contains(it.arg()));
+    report.dropped(&removed, "no interface or service uses it");
     for name in &used {
         let policy = authority.enter("security", &[name]);
         for leaf in ["hmac-key", "encryption-key", "encryption-iv"] {
-            report.dropped(
-                &policy.take(leaf),
-                "Tandem derives its keys from a new secret",
-            );
+            let removed = policy.take(leaf);
+            report.dropped(&removed, "Tandem derives its keys from a new secret");
         }
         let unsigned = [
             policy.take("hmac"),
@@ -54,11 +40,9 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
             ("encryption-cipher", "aes-cbc-256"),
         ] {
             for cipher in policy.take(leaf).iter().filter(|it| it.arg() != own) {
-                report.note(
-                    NoteKind::Security,
-                    cipher,
-                    &format!("Tandem always uses {own} for metadata, and aes-gcm-256 for payload"),
-                );
+                let message =
+                    format!("Tandem always uses {own} for metadata, and aes-gcm-256 for payload");
+                report.note(NoteKind::Security, cipher, &message);
             }
         }
         policy.enter("key", &["1"]).set_default(
@@ -73,28 +57,19 @@ fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: 
         it.value("encrypt") == Some("false")
             && (it.value("hmac") == Some("false") || it.value("hmac-mode") == Some("disabled"))
     };
-    let plain: BTreeSet<_> = authority
-        .all("security")
-        .into_iter()
-        .filter(is_plain)
-        .map(|it| it.arg().to_owned())
-        .collect();
+    let plain = authority.all("security").into_iter().filter(is_plain);
+    let plain: BTreeSet<_> = plain.map(|it| it.arg().to_owned()).collect();
     // An undefined policy counts as one that protects payload.
     let drop_plain = |owner: &mut Statement, report: &mut Report| {
-        report.dropped(
-            &owner.take_if("security", |it| plain.contains(it.arg())),
-            "this policy neither encrypts nor signs",
-        );
+        let removed = owner.take_if("security", |it| plain.contains(it.arg()));
+        report.dropped(&removed, "this policy neither encrypts nor signs");
     };
     let mut tenant_line = None;
     for tenant in authority.all_mut("tenant") {
         drop_plain(tenant, report);
         for policy in tenant.take("security") {
-            report.note(
-                NoteKind::Security,
-                &policy,
-                "Tandem encrypts per service; set 'security' on the tenant's services",
-            );
+            let message = "Tandem encrypts per service; set 'security' on the tenant's services";
+            report.note(NoteKind::Security, &policy, message);
             tenant_line = tenant_line.or(policy.line);
         }
     }

@@ -13,11 +13,8 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
     for relay in authority.take_if("service", |it| {
         it.value("application-type") == Some("dhcp-relay")
     }) {
-        report.note(
-            NoteKind::Changed,
-            &relay,
-            "replaced by 'dhcp-relay' on the interfaces whose tenant it names and allows",
-        );
+        let message = "replaced by 'dhcp-relay' on the interfaces whose tenant it names and allows";
+        report.note(NoteKind::Changed, &relay, message);
         for restriction in relay.all("applies-to") {
             report_unknown(restriction, true, report);
         }
@@ -31,8 +28,9 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
     for service in authority.all_mut("service") {
         service.take_if("application-type", |it| it.arg() == "generic");
         if service.value("scope") != Some("public") {
+            let removed = service.take("tenant");
             report.dropped(
-                &service.take("tenant"),
+                &removed,
                 "add an access-policy if this tenant needs the service",
             );
         }
@@ -61,10 +59,8 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
 
 /// Tandem's service-routes have no switch. A service without a route drops its packets.
 fn omit_disabled_routes(router: &mut Statement, report: &mut Report) {
-    report.dropped(
-        &router.take_if("service-route", |it| it.value("enabled") == Some("false")),
-        "it is disabled",
-    );
+    let disabled = router.take_if("service-route", Statement::is_disabled);
+    report.dropped(&disabled, "it is disabled");
     for route in router.all_mut("service-route") {
         route.take_if("enabled", |it| matches!(it.arg(), "" | "true"));
     }
@@ -121,7 +117,7 @@ fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report)
         &deliveries,
         "the relay reaches its servers by the routing table",
     );
-    if relay.value("enabled") == Some("false") {
+    if relay.is_disabled() {
         return;
     }
     let restriction = relay.child("applies-to").and_then(|it| it.line);

@@ -32,26 +32,21 @@ pub(super) struct Connection {
 
 impl Hub {
     pub(super) fn open(&mut self, id: ConnectionId, address: IpAddr) {
-        let same = self
-            .connections
-            .values()
-            .filter(|it| network_of(it.address) == network_of(address));
+        let (all, network) = (self.connections.values(), network_of(address));
+        let same = all.filter(|it| network_of(it.address) == network);
         let is_over_address_limit =
             !self.config.limits.trusts(address) && same.count() >= MAX_PER_ADDRESS;
         if !is_over_address_limit && self.connections.len() >= self.config.limits.connections {
             // Evict the oldest unauthenticated connection, so that such connections cannot lock out clients with a key.
             let is_authenticated = |it: &Connection| {
-                it.session
-                    .as_ref()
-                    .and_then(|id| self.sessions.get(id))
-                    .is_some_and(|it| it.record.principal.is_some())
+                let session = it.session.as_ref().and_then(|id| self.sessions.get(id));
+                session.is_some_and(|it| it.record.principal.is_some())
             };
-            if let Some((unauthenticated, _)) = self
-                .connections
-                .iter()
-                .find(|(id, it)| !is_authenticated(it) && !self.claims.contains_key(id))
-            {
-                self.close(*unauthenticated, Close::FULL);
+            let mut all = self.connections.iter();
+            let oldest =
+                all.find(|(id, it)| !is_authenticated(it) && !self.claims.contains_key(id));
+            if let Some((oldest, _)) = oldest {
+                self.close(*oldest, Close::FULL);
             }
         }
         if is_over_address_limit
@@ -77,16 +72,15 @@ impl Hub {
         self.connections.insert(id, connection);
     }
 
-    /// Records a request or a pong from the client; `pinged_at` is the flushed sequence number at the time of the ping.
+    /// Records a request or a pong from the client. `flushed_at_ping` is the sequence number that a pong echoes.
     /// Activity after the end of a replay shows that the client has its new token, so the previous token is dropped.
-    pub(super) fn record_activity(&mut self, id: ConnectionId, pinged_at: Option<u64>) {
+    pub(super) fn record_activity(&mut self, id: ConnectionId, flushed_at_ping: Option<u64>) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.last_seen = self.encoder.now.at;
         }
         if let Some((session, _)) = self.session_of(id)
-            && session
-                .attachment()
-                .is_some_and(|it| it.flushed.min(pinged_at.unwrap_or(u64::MAX)) >= it.barrier)
+            && let Some(it) = session.attachment()
+            && it.flushed.min(flushed_at_ping.unwrap_or(u64::MAX)) >= it.barrier
             && session.record.previous.take().is_some()
         {
             let id = session.record.id.clone();

@@ -55,54 +55,42 @@ impl Hub {
                 receipt
             }
         };
-        self.actions.push(Action::SendPeerReply(
-            number,
-            HubReply {
-                life: self.replicas.incarnation,
-                verdict,
-            },
-        ));
+        let life = self.replicas.incarnation;
+        let reply = HubReply { life, verdict };
+        self.actions.push(Action::SendPeerReply(number, reply));
     }
 
-    pub(super) fn handle_peer_reply(&mut self, number: u64, answer: Option<HubReply>) {
-        let (incarnation, verdict) = answer.map(|it| (it.life, it.verdict)).unzip();
+    pub(super) fn handle_peer_reply(&mut self, number: u64, reply: Option<HubReply>) {
+        let (incarnation, verdict) = reply.map(|it| (it.life, it.verdict)).unzip();
         let claim = self.claims.iter_mut().find_map(|(id, claim)| {
-            claim
-                .request_number
-                .take_if(|it| *it == number)
-                .map(|_| *id)
+            let answered = claim.request_number.take_if(|it| *it == number);
+            answered.map(|_| *id)
         });
-        let shipment = self.replicas.in_flight.take_if(|it| it.number == number);
-        match (verdict, shipment) {
-            (Some(ReplyKind::Receipt { lacking, taken }), Some(shipment)) => {
-                self.handle_batch_ack(shipment, &lacking, &taken);
+        let batch = self.replicas.in_flight.take_if(|it| it.number == number);
+        match (verdict, batch) {
+            (Some(ReplyKind::Receipt { lacking, taken }), Some(batch)) => {
+                self.handle_batch_ack(batch, &lacking, &taken);
             }
-            (_, Some(shipment)) => {
-                self.replicas
-                    .dirty
-                    .extend(shipment.sessions.into_iter().map(|(id, _)| id));
-                self.replicas.ended.extend(shipment.ended);
+            (_, Some(batch)) => {
+                let unsent = batch.sessions.into_iter().map(|(id, _)| id);
+                self.replicas.dirty.extend(unsent);
+                self.replicas.ended.extend(batch.ended);
                 self.replicas.retry_at = self.encoder.now.at + SESSION_LIST_INTERVAL;
                 self.set_in_sync(false);
             }
             // If the client has disconnected meanwhile, the session stays here, detached.
-            (Some(ReplyKind::Granted(queued)), None)
-                if !self.sessions.contains_key(&queued.record.id) =>
+            (Some(ReplyKind::Granted(update)), None)
+                if !self.sessions.contains_key(&update.record.id) =>
             {
-                let id = queued.record.id.clone();
+                let id = update.record.id.clone();
                 self.replicas.copies.remove(&id);
-                let owner = self.install(SessionReplica::of(*queued, 0), true);
+                let owner = self.install(SessionReplica::of(*update, 0), true);
                 if let Some(claim) = claim {
-                    self.complete_claim(
-                        claim,
-                        Ok((
-                            id,
-                            Some(Origin {
-                                owner,
-                                owner_stopped: true,
-                            }),
-                        )),
-                    );
+                    let origin = Origin {
+                        owner,
+                        owner_stopped: true,
+                    };
+                    self.complete_claim(claim, Ok((id, Some(origin))));
                 }
             }
             (Some(ReplyKind::Refused(refusal)), None) => {
@@ -132,15 +120,11 @@ impl Hub {
         else {
             return;
         };
-        let copy = self.replicas.find(
-            &claim.resumption.token,
-            &claim.principal.id,
-            self.encoder.now.at,
-        );
-        if let Some(id) = copy
-            .filter(|it| it.owner == self.config.node)
-            .map(|it| it.record.id.clone())
+        let (token, now) = (&claim.resumption.token, self.encoder.now.at);
+        if let Some(copy) = self.replicas.find(token, &claim.principal.id, now)
+            && copy.owner == self.config.node
         {
+            let id = copy.record.id.clone();
             self.promote_replica(&id);
         }
         self.try_complete_claim(connection);
@@ -164,18 +148,16 @@ impl Hub {
         if self.is_shut_down || self.is_claimed(resumption, principal) {
             return Err(RequestError::TokenInUse);
         }
-        let given = if let Some(session) = self.find_local_session(resumption, principal) {
+        let update = if let Some(session) = self.find_local_session(resumption, principal) {
             session.check(resumption, now)?;
-            let mut session = self
-                .release_session(&session.record.id.clone())
-                .ok_or(RequestError::TokenUnknown)?;
+            let id = session.record.id.clone();
+            let released = self.release_session(&id);
+            let mut session = released.ok_or(RequestError::TokenUnknown)?;
             session.record.generation += 1;
             session_update(&session.record, &session.cache, None, &self.config.node)
         } else {
-            let copy = self
-                .replicas
-                .find(&resumption.token, principal, now)
-                .ok_or(RequestError::TokenUnknown)?;
+            let copy = self.replicas.find(&resumption.token, principal, now);
+            let copy = copy.ok_or(RequestError::TokenUnknown)?;
             if copy.owner != self.config.node && copy.incarnation == incarnation {
                 return Ok(ReplyKind::Yours);
             }
@@ -184,8 +166,8 @@ impl Hub {
             }
             session_update(&copy.record, &copy.cache, None, &self.config.node)
         };
-        self.replicas.apply_update(given.clone(), incarnation);
-        Ok(ReplyKind::Granted(Box::new(given)))
+        self.replicas.apply_update(update.clone(), incarnation);
+        Ok(ReplyKind::Granted(Box::new(update)))
     }
 
     fn set_peer_incarnation(&mut self, incarnation: Option<u64>) {
@@ -195,33 +177,18 @@ impl Hub {
         }
     }
 
-    fn install(
-        &mut self,
-        SessionReplica {
-            mut record,
-            cache,
-            owner,
-            ..
-        }: SessionReplica,
-        is_copied: bool,
-    ) -> String {
-        let now = self.encoder.now.at;
+    fn install(&mut self, replica: SessionReplica, is_copied: bool) -> String {
+        let mut record = replica.record;
         record.subscriptions = std::mem::take(&mut record.subscriptions)
             .into_iter()
             .map(|it| it.after_move(&self.feeds))
             .collect();
-        let mut session = Session::new(
-            record,
-            cache,
-            Presence::Detached {
-                since: now,
-                until: now + self.config.limits.ttl,
-            },
-        );
+        let presence = Presence::detached(self.encoder.now.at, self.config.limits.ttl);
+        let mut session = Session::new(record, replica.cache, presence);
         session.replicated = is_copied.then_some(session.cache.last());
         self.backfills.enqueue(&session.record.id);
         self.sessions.insert(session.record.id.clone(), session);
-        owner
+        replica.owner
     }
 
     /// Closes and removes the local session `id`, because the peer serves it from now on.
@@ -236,13 +203,10 @@ impl Hub {
         restart_ttl: bool,
     ) {
         let now = self.encoder.now.at;
-        for copy in self
-            .replicas
-            .copies
-            .values_mut()
-            .filter(|it| is_selected(it) && (restart_ttl || it.orphaned.is_none()))
-        {
-            copy.orphaned = Some((now, now + self.config.limits.ttl));
+        for copy in self.replicas.copies.values_mut() {
+            if is_selected(copy) && (restart_ttl || copy.orphaned.is_none()) {
+                copy.orphaned = Some((now, now + self.config.limits.ttl));
+            }
         }
     }
 }

@@ -61,10 +61,8 @@ impl Hub {
                 return self.refuse(id, &head, &refusal);
             }
         };
-        let (obstacle, since) = (
-            self.precondition_error(&resumption, &principal),
-            self.encoder.now.at,
-        );
+        let obstacle = self.precondition_error(&resumption, &principal);
+        let since = self.encoder.now.at;
         let claim = Claim {
             head,
             resumption,
@@ -74,11 +72,9 @@ impl Hub {
             request_number: None,
             deferred: Vec::new(),
         };
-        let must_ask = self
-            .find_local_session(&claim.resumption, &claim.principal.id)
-            .is_none()
-            && self.replicas.peer == PeerLiveness::Reachable;
-        let matter = RequestKind::Claim {
+        let local = self.find_local_session(&claim.resumption, &claim.principal.id);
+        let must_ask = local.is_none() && self.replicas.peer == PeerLiveness::Reachable;
+        let request = RequestKind::Claim {
             asked: claim.resumption.clone(),
             principal: claim.principal.id.clone(),
         };
@@ -87,7 +83,7 @@ impl Hub {
             return self.complete_claim(id, Err(refusal));
         }
         if must_ask {
-            let request_number = self.send_to_peer(matter);
+            let request_number = self.send_to_peer(request);
             self.claims
                 .entry(id)
                 .and_modify(|claim| claim.request_number = Some(request_number));
@@ -111,11 +107,8 @@ impl Hub {
                 Err(RequestError::NotPristine)
             }
         });
-        if let Some(address) = self
-            .connections
-            .get(&id)
-            .map(|it| it.address)
-            .filter(|it| !self.config.limits.trusts(*it))
+        if let Some(address) = self.connections.get(&id).map(|it| it.address)
+            && !self.config.limits.trusts(address)
             && let Err(wait) = self
                 .attempts
                 .entry(network_of(address))
@@ -142,12 +135,10 @@ impl Hub {
         resumption: &Resumption,
         principal: &Principal,
     ) -> Option<RequestError> {
-        let own = self
-            .find_local_session(resumption, &principal.id)
-            .map(|it| &it.record.id);
+        let own = self.find_local_session(resumption, &principal.id);
         if self.is_claimed(resumption, &principal.id) {
             Some(RequestError::TokenInUse)
-        } else if self.is_at_connection_limit(principal, own) {
+        } else if self.is_at_connection_limit(principal, own.map(|it| &it.record.id)) {
             Some(RequestError::KeyUsage)
         } else {
             // A resync must not push sequence numbers beyond JavaScript's safe integer range.
@@ -159,10 +150,8 @@ impl Hub {
     /// Extends a session's TTL by `wait`, so that the per-address rate limit does not make it expire.
     fn extend_ttl(&mut self, resumption: &Resumption, principal: &str, wait: Duration) {
         let (now, ttl) = (self.encoder.now.at, self.config.limits.ttl);
-        let own = self
-            .sessions
-            .values_mut()
-            .filter(|it| it.record.matches_token(&resumption.token, principal));
+        let all = self.sessions.values_mut();
+        let own = all.filter(|it| it.record.matches_token(&resumption.token, principal));
         let detached = own.filter_map(|session| match &mut session.presence {
             Presence::Detached { since, until } => Some((*since, until)),
             Presence::Attached(_) => None,
@@ -212,10 +201,8 @@ impl Hub {
                 .map(|()| (session.record.id.clone(), None));
             return self.complete_claim(id, found);
         }
-        let found = match self
-            .replicas
-            .find(&resumption.token, &claim.principal.id, now)
-        {
+        let (token, principal) = (&resumption.token, &claim.principal.id);
+        let found = match self.replicas.find(token, principal, now) {
             Some(copy) if self.replicas.may_promote(copy) => {
                 match check_gap(&copy.cache, resumption.last_seq) {
                     Err(refusal) if !resumption.may_resync => Err(refusal),
@@ -233,19 +220,15 @@ impl Hub {
             Some(copy) if resumption.may_resync => Ok((copy.record.id.clone(), false)),
             Some(_) | None => Err(RequestError::TokenUnknown),
         };
-        let taken = found.and_then(|(session, owner_stopped)| {
-            let owner = self
-                .promote_replica(&session)
-                .ok_or(RequestError::TokenUnknown)?;
-            Ok((
-                session,
-                Some(Origin {
-                    owner,
-                    owner_stopped,
-                }),
-            ))
+        let promoted = found.and_then(|(session, owner_stopped)| {
+            let owner = self.promote_replica(&session);
+            let origin = Origin {
+                owner: owner.ok_or(RequestError::TokenUnknown)?,
+                owner_stopped,
+            };
+            Ok((session, Some(origin)))
         });
-        self.complete_claim(id, taken);
+        self.complete_claim(id, promoted);
     }
 
     /// Completes the pending recovery of connection `id` with a local session or an error, then processes its deferred
@@ -258,17 +241,13 @@ impl Hub {
         let Some(mut claim) = self.claims.remove(&id) else {
             return;
         };
-        let (by, deferred) = (
-            Some(claim.principal.name.clone()),
-            std::mem::take(&mut claim.deferred),
-        );
-        let moved_and_duration = (
-            matches!(found, Ok((_, Some(_)))),
-            self.encoder.now.at - claim.since,
-        );
+        let by = Some(claim.principal.name.clone());
+        let deferred = std::mem::take(&mut claim.deferred);
+        let has_moved = matches!(found, Ok((_, Some(_))));
+        let took = self.encoder.now.at - claim.since;
         let outcome =
             found.and_then(|(session, origin)| self.resume(id, &claim, &session, origin.as_ref()));
-        self.record_attempt(id, by, outcome.as_ref().copied(), moved_and_duration);
+        self.record_attempt(id, by, outcome.as_ref().copied(), (has_moved, took));
         if let Err(refusal) = outcome {
             self.refuse(id, &claim.head, &refusal);
         }

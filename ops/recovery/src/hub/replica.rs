@@ -59,19 +59,22 @@ pub(super) struct SessionReplica {
 }
 
 impl SessionReplica {
-    pub(super) fn of(queued: SessionUpdate, incarnation: u64) -> Self {
-        let mut cache = ResendCache::starting_after(queued.floor);
-        queued
-            .messages
-            .into_iter()
-            .for_each(|message| cache.push(message));
+    pub(super) fn of(update: SessionUpdate, incarnation: u64) -> Self {
+        let mut cache = ResendCache::starting_after(update.floor);
+        for message in update.messages {
+            cache.push(message);
+        }
         Self {
-            record: queued.record,
+            record: update.record,
             cache,
-            owner: queued.owner,
+            owner: update.owner,
             incarnation,
             orphaned: None,
         }
+    }
+
+    fn is_alive(&self, now: Instant) -> bool {
+        self.orphaned.is_none_or(|(_, until)| now < until)
     }
 }
 
@@ -125,10 +128,7 @@ impl Replicas {
         principal: &str,
         now: Instant,
     ) -> Option<&SessionReplica> {
-        let mut living = self
-            .copies
-            .values()
-            .filter(|it| it.orphaned.is_none_or(|(_, until)| now < until));
+        let mut living = self.copies.values().filter(|it| it.is_alive(now));
         living.find(|it| it.record.matches_token(token, principal))
     }
 
@@ -137,10 +137,8 @@ impl Replicas {
         token: &TokenDigest,
         principal: &str,
     ) -> Option<(Instant, &mut Instant)> {
-        let copy = self
-            .copies
-            .values_mut()
-            .find(|it| it.record.matches_token(token, principal))?;
+        let mut copies = self.copies.values_mut();
+        let copy = copies.find(|it| it.record.matches_token(token, principal))?;
         copy.orphaned.as_mut().map(|(since, until)| (*since, until))
     }
 
@@ -150,44 +148,34 @@ impl Replicas {
     }
 
     pub(super) fn remove_for_principal(&mut self, principal: &str) {
-        self.copies.retain(|_, it| {
-            it.record
-                .principal
-                .as_ref()
-                .is_none_or(|it| it.id != principal)
-        });
+        self.copies.retain(|_, it| !it.record.belongs_to(principal));
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        self.copies
-            .retain(|_, it| it.orphaned.is_none_or(|(_, until)| now < until));
+        self.copies.retain(|_, it| it.is_alive(now));
     }
 
     /// Applies a session update from the peer. Returns `false` if it is incremental and does not continue an existing
     /// replica.
-    pub(super) fn apply_update(&mut self, queued: SessionUpdate, incarnation: u64) -> bool {
-        let Some(after) = queued.after else {
-            self.copies.insert(
-                queued.record.id.clone(),
-                SessionReplica::of(queued, incarnation),
-            );
+    pub(super) fn apply_update(&mut self, update: SessionUpdate, incarnation: u64) -> bool {
+        let Some(after) = update.after else {
+            let copy = SessionReplica::of(update, incarnation);
+            self.copies.insert(copy.record.id.clone(), copy);
             return true;
         };
-        let copy = self.copies.get_mut(&queued.record.id);
+        let copy = self.copies.get_mut(&update.record.id);
         let Some(copy) = copy.filter(|it| {
-            (it.incarnation, it.record.generation) == (incarnation, queued.record.generation)
+            (it.incarnation, it.record.generation) == (incarnation, update.record.generation)
                 && it.cache.last() >= after
         }) else {
             return false;
         };
         let known = usize::try_from(copy.cache.last() - after).unwrap_or(usize::MAX);
-        queued
-            .messages
-            .into_iter()
-            .skip(known)
-            .for_each(|message| copy.cache.push(message));
-        copy.cache.evict_through(queued.floor);
-        (copy.record, copy.owner, copy.orphaned) = (queued.record, queued.owner, None);
+        for message in update.messages.into_iter().skip(known) {
+            copy.cache.push(message);
+        }
+        copy.cache.evict_through(update.floor);
+        (copy.record, copy.owner, copy.orphaned) = (update.record, update.owner, None);
         true
     }
 }

@@ -12,7 +12,7 @@ use types::Instant;
 use super::Hub;
 use super::replica::{Batch, session_update};
 use crate::peer_message::{ReplyKind, RequestKind, SessionUpdate};
-use crate::session::SessionId;
+use crate::session::{Session, SessionId};
 use crate::{Action, PeerLiveness, PeerRequest, Replication};
 
 /// Interval between two full session lists sent to the peer, and the retry delay after a lost batch.
@@ -26,14 +26,12 @@ impl Hub {
     pub(super) fn send_to_peer(&mut self, matter: RequestKind) -> u64 {
         self.replicas.requests_sent += 1;
         let number = self.replicas.requests_sent;
-        self.actions.push(Action::SendPeerRequest(
+        let request = PeerRequest {
+            life: self.replicas.incarnation,
             number,
-            PeerRequest {
-                life: self.replicas.incarnation,
-                number,
-                matter,
-            },
-        ));
+            matter,
+        };
+        self.actions.push(Action::SendPeerRequest(number, request));
         number
     }
 
@@ -56,19 +54,13 @@ impl Hub {
             return;
         }
         let (parcels, sessions) = self.build_batch();
+        let roster = has_roster.then(|| self.session_ids(|it| is_wanted && it.is_recoverable()));
         let replicas = &mut self.replicas;
-        let recoverable = self
-            .sessions
-            .values()
-            .filter(|it| is_wanted && it.is_recoverable());
-        let roster = has_roster.then(|| recoverable.map(|it| it.record.id.clone()).collect());
         if has_roster {
             replicas.roster_at = now + SESSION_LIST_INTERVAL;
         }
-        let (ended, is_complete) = (
-            std::mem::take(&mut replicas.ended),
-            replicas.dirty.is_empty() && has_roster,
-        );
+        let ended = std::mem::take(&mut replicas.ended);
+        let is_complete = replicas.dirty.is_empty() && has_roster;
         let number = self.send_to_peer(RequestKind::Shipment {
             parcels,
             ended: ended.clone(),
@@ -91,12 +83,9 @@ impl Hub {
         // Start with the sessions left over from the last batch, so that none starves.
         let mut rest = std::mem::take(&mut replicas.dirty);
         let first = rest.split_off(&replicas.next_dirty);
-        for session in first
-            .iter()
-            .chain(&rest)
-            .filter_map(|id| self.sessions.get(id))
-            .filter(|it| it.is_recoverable())
-        {
+        let ids = first.iter().chain(&rest);
+        let changed = ids.filter_map(|id| self.sessions.get(id));
+        for session in changed.filter(|it| it.is_recoverable()) {
             if bytes >= BATCH_LIMIT {
                 if replicas.dirty.is_empty() {
                     replicas.next_dirty = session.record.id.clone();
@@ -104,31 +93,21 @@ impl Hub {
                 replicas.dirty.insert(session.record.id.clone());
                 continue;
             }
-            let queued = parcels.push_mut(session_update(
-                &session.record,
-                &session.cache,
-                session.replicated,
-                &self.config.node,
-            ));
-            bytes += session.record.weight()
-                + queued
-                    .messages
-                    .iter()
-                    .map(|it| it.text.len())
-                    .sum::<usize>();
-            sessions.push((session.record.id.clone(), session.cache.last()));
+            let (record, cache) = (&session.record, &session.cache);
+            let update = session_update(record, cache, session.replicated, &self.config.node);
+            let lengths = update.messages.iter().map(|it| it.text.len());
+            bytes += record.weight() + lengths.sum::<usize>();
+            parcels.push(update);
+            sessions.push((record.id.clone(), cache.last()));
         }
         (parcels, sessions)
     }
 
     /// The deadline for the peer's acknowledgement, after which held messages are sent to clients without it.
     pub(super) fn ack_deadline(&self) -> Option<Instant> {
-        let batch = self
-            .replicas
-            .in_flight
-            .as_ref()
-            .filter(|_| self.replicas.is_in_sync)?;
-        Some(batch.sent_at + self.config.limits.peer_ack_timeout)
+        let deadline =
+            self.replicas.in_flight.as_ref()?.sent_at + self.config.limits.peer_ack_timeout;
+        self.replicas.is_in_sync.then_some(deadline)
     }
 
     pub(super) fn replicates_before_send(&self) -> bool {
@@ -152,12 +131,8 @@ impl Hub {
         let before = self.replicates_before_send();
         change(self);
         if self.replicates_before_send() != before {
-            let recoverable = self.sessions.values().filter(|it| it.is_recoverable());
             let data = json!({ "durability": self.durability() });
-            for id in recoverable
-                .map(|it| it.record.id.clone())
-                .collect::<Vec<_>>()
-            {
+            for id in self.session_ids(Session::is_recoverable) {
                 self.send_session_event(&id, "session.durability", &data);
             }
         }
@@ -170,19 +145,15 @@ impl Hub {
         taken: &[(SessionId, u64)],
     ) {
         for (id, generation) in taken {
-            if self
-                .sessions
-                .get(id)
-                .is_some_and(|it| it.record.generation <= *generation)
-            {
+            let session = self.sessions.get(id);
+            if session.is_some_and(|it| it.record.generation <= *generation) {
                 self.release_session(id);
             }
         }
         for (id, last) in batch.sessions {
-            if let Some(session) = self
-                .sessions
-                .get_mut(&id)
-                .filter(|it| it.is_recoverable() && !lacking.contains(&id))
+            if let Some(session) = self.sessions.get_mut(&id)
+                && session.is_recoverable()
+                && !lacking.contains(&id)
             {
                 (session.replicated, session.safe) = (Some(last), session.safe.max(last));
                 self.touched.insert(id);
@@ -215,32 +186,25 @@ impl Hub {
         for id in ended {
             self.replicas.copies.remove(id);
         }
-        for queued in parcels {
-            let id = queued.record.id.clone();
+        for update in parcels {
+            let id = update.record.id.clone();
             // If both nodes took the session over in the same generation, the node name breaks the tie.
-            let own = self
-                .sessions
-                .get(&id)
-                .map(|it| (it.record.generation, &self.config.node));
-            if let Some((generation, _)) =
-                own.filter(|own| *own > (queued.record.generation, &queued.owner))
+            let own = self.sessions.get(&id).map(|it| it.record.generation);
+            if let Some(generation) = own
+                && (generation, &self.config.node) > (update.record.generation, &update.owner)
             {
                 taken.push((id, generation));
             } else {
                 self.release_session(&id);
-                lacking.extend((!self.replicas.apply_update(queued, incarnation)).then_some(id));
+                lacking.extend((!self.replicas.apply_update(update, incarnation)).then_some(id));
             }
         }
         if let Some(roster) = roster {
             let roster: BTreeSet<_> = roster.into_iter().collect();
             self.mark_orphaned(|copy| !roster.contains(&copy.record.id), false);
             for id in roster {
-                match self
-                    .replicas
-                    .copies
-                    .get_mut(&id)
-                    .filter(|it| it.incarnation == incarnation)
-                {
+                let copy = self.replicas.copies.get_mut(&id);
+                match copy.filter(|it| it.incarnation == incarnation) {
                     Some(copy) => copy.orphaned = None,
                     None => lacking.push(id),
                 }

@@ -8,7 +8,7 @@ use super::subscribe::{MAX_SUBSCRIPTIONS, subscriptions_json};
 use crate::cache::ResendCache;
 use crate::encoder::{merge_objects, response};
 use crate::error::RequestError;
-use crate::request::{Body, RECOVER, RequestHeader, SubscriptionRequest};
+use crate::request::{Body, ENABLE, RECOVER, RequestHeader, SubscriptionRequest};
 use crate::session::{Attachment, Presence, Session, SessionId, SessionRecord};
 use crate::{Channel, Close, ConnectionId, PROTOCOL, Principal, Request, Role};
 
@@ -38,10 +38,8 @@ impl Hub {
             return;
         };
         let was_used = std::mem::replace(&mut connection.is_used, true);
-        if let Err(wait) = connection
-            .commands
-            .try_take(COMMAND_RATE, self.encoder.now.at)
-        {
+        let now = self.encoder.now.at;
+        if let Err(wait) = connection.commands.try_take(COMMAND_RATE, now) {
             return self.refuse(id, &head, &RequestError::RateLimited(wait));
         }
         if head.kind == RECOVER {
@@ -100,49 +98,32 @@ impl Hub {
     /// Sends the response to the request `head`. It gets a sequence number if the connection has a session.
     pub(super) fn respond(&mut self, id: ConnectionId, head: &RequestHeader, fields: Value) {
         let body = response(head, fields);
-        match self.session_of(id) {
-            Some((session, encoder)) if body.get("recovery_token").is_some() => {
-                session
-                    .subscriptions_and_outbox(encoder)
-                    .1
-                    .enqueue_secret(&body);
-            }
-            Some((session, encoder)) => {
-                session
-                    .subscriptions_and_outbox(encoder)
-                    .1
-                    .enqueue(&body, Role::Anonymous);
-            }
-            None => self.send_unsequenced(id, &body),
+        let Some((session, encoder)) = self.session_of(id) else {
+            return self.send_unsequenced(id, &body);
+        };
+        let (_, mut out) = session.subscriptions_and_outbox(encoder);
+        if body.get("recovery_token").is_some() {
+            out.enqueue_secret(&body);
+        } else {
+            out.enqueue(&body, Role::Anonymous);
         }
     }
 
     /// The stored response, if the request's `client_seq` marks it as a duplicate.
     fn duplicate_response(&mut self, id: ConnectionId, head: &RequestHeader) -> Option<Value> {
         let (session, _) = self.session_of(id)?;
-        let number = head
-            .client_seq
-            .filter(|number| *number <= session.record.last_client_seq())?;
-        let token = session
-            .token
-            .as_ref()
-            .filter(|_| head.kind == crate::request::ENABLE);
-        let token = token
-            .map(|token| json!({ "recovery_token": token }))
-            .unwrap_or_default();
-        let known = session
-            .record
-            .answered
-            .iter()
-            .find(|(known, _)| *known == number);
-        let fields = known.map_or_else(
-            || RequestError::Forgotten.fields(),
-            |(_, fields)| fields.clone(),
-        );
-        Some(merge_objects(
-            merge_objects(json!({ "duplicate": true }), fields),
-            token,
-        ))
+        let last = session.record.last_client_seq();
+        let number = head.client_seq.filter(|number| *number <= last)?;
+        let token = match &session.token {
+            Some(token) if head.kind == ENABLE => json!({ "recovery_token": token }),
+            Some(_) | None => Value::Null,
+        };
+        let fields = match session.record.answered.iter().find(|it| it.0 == number) {
+            Some((_, fields)) => fields.clone(),
+            None => RequestError::Forgotten.fields(),
+        };
+        let fields = merge_objects(json!({ "duplicate": true }), fields);
+        Some(merge_objects(fields, token))
     }
 
     fn execute_request(
@@ -193,10 +174,8 @@ impl Hub {
 
     /// Creates a session for connection `id`, unless it has one.
     pub(super) fn ensure_session(&mut self, id: ConnectionId) {
-        if let Some(connection) = self
-            .connections
-            .get_mut(&id)
-            .filter(|it| it.session.is_none())
+        if let Some(connection) = self.connections.get_mut(&id)
+            && connection.session.is_none()
         {
             let name: SessionId = format!("ws-{:016x}", self.encoder.next_random() >> 64).into();
             let (mut record, cache) = (SessionRecord::default(), ResendCache::default());
@@ -214,16 +193,12 @@ impl Hub {
         principal: &Principal,
         except: Option<&SessionId>,
     ) -> bool {
-        let others = self
+        let attached = self
             .sessions
             .values()
-            .filter(|it| it.attachment().is_some() && Some(&it.record.id) != except);
-        let theirs = others.filter(|it| {
-            it.record
-                .principal
-                .as_ref()
-                .is_some_and(|it| it.id == principal.id)
-        });
+            .filter(|it| it.attachment().is_some());
+        let others = attached.filter(|it| Some(&it.record.id) != except);
+        let theirs = others.filter(|it| it.record.belongs_to(&principal.id));
         theirs.count() >= self.config.limits.connections_per_key
     }
 
@@ -233,9 +208,8 @@ impl Hub {
         }
         self.ensure_session(id);
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.expiry = principal
-                .ends_in
-                .map(|time| (self.encoder.now.at + time, false));
+            let now = self.encoder.now.at;
+            connection.expiry = principal.ends_in.map(|time| (now + time, false));
         }
         let fields = json!({
             "node": self.config.node, "router": self.config.router, "role": principal.role, "protocol": PROTOCOL,
@@ -253,12 +227,7 @@ impl Hub {
     /// limit, to allow for detached sessions.
     fn is_at_session_limit(&self, principal: &Principal) -> bool {
         let all = || self.sessions.values().filter(|it| it.is_recoverable());
-        let theirs = all().filter(|it| {
-            it.record
-                .principal
-                .as_ref()
-                .is_some_and(|it| it.id == principal.id)
-        });
+        let theirs = all().filter(|it| it.record.belongs_to(&principal.id));
         all().count() >= 2 * self.config.limits.connections
             || theirs.count() >= 2 * self.config.limits.connections_per_key
     }
@@ -268,10 +237,8 @@ impl Hub {
             .session_of(id)
             .and_then(|(it, _)| it.record.principal.clone())
             .is_some_and(|it| self.is_at_session_limit(&it));
-        let (terms, is_offered) = (
-            self.recovery_parameters(),
-            self.config.limits.offers_recovery,
-        );
+        let parameters = self.recovery_parameters();
+        let is_offered = self.config.limits.offers_recovery;
         let (session, encoder) = self.session_of(id).ok_or(RequestError::Unauthenticated)?;
         if let Some(wait) = session.enable_limiter.wait(encoder.now.at) {
             return Err(RequestError::RateLimited(wait));
@@ -283,10 +250,8 @@ impl Hub {
             None if is_full => return Err(RequestError::Full),
             None => session.new_token(encoder),
         };
-        Ok(Some(merge_objects(
-            terms,
-            json!({ "recovery_token": token }),
-        )))
+        let token = json!({ "recovery_token": token });
+        Ok(Some(merge_objects(parameters, token)))
     }
 
     /// The recovery parameters that are sent to the client with each token.
@@ -304,12 +269,10 @@ impl Hub {
                 attachment.close_after_flush = true;
                 session.record.subscriptions.clear();
             }
-            let ended = session
-                .record
-                .token
-                .take()
-                .map(|_| session.record.id.clone());
-            self.replicas.ended.extend(ended);
+            if session.record.token.take().is_some() {
+                let ended = session.record.id.clone();
+                self.replicas.ended.push(ended);
+            }
         }
         json!({})
     }

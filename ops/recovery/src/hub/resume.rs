@@ -37,11 +37,8 @@ impl Hub {
         connection.expiry = claim.principal.ends_in.map(|time| (now + time, false));
         session.record.principal = Some(claim.principal.clone());
         let dropped = session.drop_forbidden();
-        let gap = resync(
-            session,
-            resumption.last_seq,
-            origin.is_none_or(|it| it.owner_stopped),
-        );
+        let owner_stopped = origin.is_none_or(|it| it.owner_stopped);
+        let gap = resync(session, resumption.last_seq, owner_stopped);
         let from = if gap.is_some() {
             session.cache.last()
         } else {
@@ -56,23 +53,16 @@ impl Hub {
         if let Presence::Attached(attachment) = &mut session.presence {
             attachment.barrier = barrier;
         }
-        let topics: Vec<_> = session
-            .record
-            .subscriptions
-            .iter()
-            .map(|it| json!(it.topic))
-            .collect();
+        let subscriptions = session.record.subscriptions.iter();
+        let topics: Vec<_> = subscriptions.map(|it| json!(it.topic)).collect();
         session.record.previous = Some(resumption.token.clone());
         let outcome = json!({
             "recovery_token": session.new_token(&mut self.encoder), "recovered": gap.is_none(), "session_id": name,
             "recovered_subscriptions": topics, "dropped_subscriptions": dropped, "last_client_seq": session.record.last_client_seq(),
             "last_seq_id": barrier, "buffered_messages_count": replayed, "resent_snapshot_messages_count": barrier - 1 - from - replayed,
         });
-        self.respond(
-            id,
-            &claim.head,
-            merge_objects(merge_objects(fields, outcome), gap.unwrap_or_default()),
-        );
+        let fields = merge_objects(merge_objects(fields, outcome), gap.unwrap_or_default());
+        self.respond(id, &claim.head, fields);
         Ok(replayed)
     }
 }

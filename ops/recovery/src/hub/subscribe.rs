@@ -29,10 +29,7 @@ impl Hub {
         requests: &[SubscriptionRequest],
         role: Role,
     ) -> Result<(), RequestError> {
-        if let Some(index) = requests
-            .iter()
-            .position(|request| request.topic.least_role() > role)
-        {
+        if let Some(index) = requests.iter().position(|it| it.topic.least_role() > role) {
             return Err(RequestError::Forbidden(index));
         }
         let had = self
@@ -64,13 +61,9 @@ impl Hub {
         self.check_subscriptions(id, &requests, role)?;
         self.ensure_session(id);
         let mut results = Vec::new();
-        for SubscriptionRequest {
-            topic,
-            skips_snapshot,
-            since,
-        } in requests
-        {
-            let (cursor, is_found) = match &since {
+        for request in requests {
+            let (topic, skips_snapshot) = (request.topic, request.skips_snapshot);
+            let (cursor, is_found) = match &request.since {
                 Some(bookmark) => self.feeds.resume(bookmark),
                 None if topic.channel.has_log() => {
                     (self.feeds.start(topic.channel, skips_snapshot), false)
@@ -83,21 +76,15 @@ impl Hub {
                 json!({ "channel": channel, "subscription_id": old.id, "already": true })
             } else {
                 let name = format!("{}-{}", session.cache.last() + 1, results.len());
-                let found = if since.is_none() {
+                let found = if request.since.is_none() {
                     Value::Null
                 } else {
                     json!({ "recovered": is_found })
                 };
-                all.push(Subscription::new(
-                    name.clone(),
-                    topic,
-                    cursor,
-                    skips_snapshot || is_found,
-                ));
-                merge_objects(
-                    json!({ "channel": channel, "subscription_id": name }),
-                    found,
-                )
+                let skips_snapshot = skips_snapshot || is_found;
+                let result = json!({ "channel": channel, "subscription_id": name });
+                all.push(Subscription::new(name, topic, cursor, skips_snapshot));
+                merge_objects(result, found)
             });
         }
         if let Some(session) = self.connections.get(&id).and_then(|it| it.session.as_ref()) {
@@ -115,32 +102,20 @@ impl Hub {
             requests.is_none_or(|requests| requests.iter().any(|request| request.topic == it.topic))
         };
         let ended = self.session_of(id).map(|(session, _)| {
-            session
-                .record
-                .subscriptions
-                .extract_if(.., is_selected)
-                .collect::<Vec<_>>()
+            let all = &mut session.record.subscriptions;
+            all.extract_if(.., is_selected).collect::<Vec<_>>()
         });
         json!({ "unsubscribed": subscriptions_json(&ended.unwrap_or_default()) })
     }
 
     pub(super) fn snapshot(&mut self, id: ConnectionId, topic: &Topic) -> Outcome {
         let (session, encoder) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
-        let found = session
-            .record
-            .subscriptions
-            .iter_mut()
-            .find(|it| it.topic == *topic && topic.channel.has_snapshot());
-        let subscription = found.ok_or_else(|| {
-            RequestError::BadSubscription(
-                0,
-                "there is no such subscription with a snapshot".to_owned(),
-            )
-        })?;
-        if let Some(next) = subscription
-            .asked_at
-            .map(|at| at + MIN_SNAPSHOT_INTERVAL)
-            .filter(|next| *next > encoder.now.at)
+        let mut all = session.record.subscriptions.iter_mut();
+        let found = all.find(|it| it.topic == *topic && topic.channel.has_snapshot());
+        let why = "there is no such subscription with a snapshot";
+        let subscription = found.ok_or_else(|| RequestError::BadSubscription(0, why.to_owned()))?;
+        if let Some(next) = subscription.asked_at.map(|at| at + MIN_SNAPSHOT_INTERVAL)
+            && next > encoder.now.at
         {
             return Err(RequestError::RateLimited(next - encoder.now.at));
         }

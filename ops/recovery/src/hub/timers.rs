@@ -48,14 +48,8 @@ impl Hub {
             }
         }
         let is_over =
-            |it: &&Session| matches!(it.presence, Presence::Detached { until, .. } if until <= now);
-        for id in self
-            .sessions
-            .values()
-            .filter(is_over)
-            .map(|it| it.record.id.clone())
-            .collect::<Vec<_>>()
-        {
+            |it: &Session| matches!(it.presence, Presence::Detached { until, .. } if until <= now);
+        for id in self.session_ids(is_over) {
             self.end_session(&id);
         }
         self.enforce_cache_limit();
@@ -74,10 +68,8 @@ impl Hub {
         let (Some(connection), now) = (self.connections.get_mut(&id), self.encoder.now.at) else {
             return Ok(());
         };
-        let attachment = connection
-            .session
-            .as_ref()
-            .and_then(|id| self.sessions.get(id)?.attachment());
+        let session = connection.session.as_ref();
+        let attachment = session.and_then(|id| self.sessions.get(id)?.attachment());
         let timeout = if connection.is_used {
             SESSION_SETUP_TIMEOUT
         } else {
@@ -124,11 +116,9 @@ impl Hub {
                 .max_by_key(|it| (it.attachment().is_none(), it.cache.bytes()))
         {
             let (id, before) = (largest.record.id.clone(), largest.cache.bytes());
-            let flushed = largest
-                .attachment()
-                .map(|it| it.flushed)
-                .filter(|flushed| *flushed > largest.cache.floor());
-            if let Some(flushed) = flushed {
+            if let Some(flushed) = largest.attachment().map(|it| it.flushed)
+                && flushed > largest.cache.floor()
+            {
                 largest.cache.evict_through(flushed);
                 bytes -= before - largest.cache.bytes();
             } else {
@@ -146,10 +136,8 @@ impl Hub {
         // Ignore an old switchover request: it did not cause this loss of the active role.
         let at = at.filter(|at| now.saturating_since(*at) < REDIRECT_SPREAD);
         for connection in self.connections.values_mut() {
-            let session = connection
-                .session
-                .as_ref()
-                .and_then(|id| self.sessions.get(id));
+            let id = connection.session.as_ref();
+            let session = id.and_then(|id| self.sessions.get(id));
             let follows = at.is_some_and(|at| connection.opened_at < at)
                 && session.is_some_and(Session::is_recoverable);
             connection.moves_at = follows.then(|| {
@@ -182,12 +170,8 @@ impl Hub {
     }
 
     fn send_goaway(&mut self, id: ConnectionId, reason: &str, reconnect_in_ms: u128) {
-        let others = self
-            .config
-            .endpoints
-            .iter()
-            .skip(1)
-            .chain(self.config.endpoints.first());
+        let endpoints = &self.config.endpoints;
+        let others = endpoints.iter().skip(1).chain(endpoints.first());
         let notice = json!({
             "kind": "notice", "type": "goaway", "reason": reason, "reconnect_in_ms": reconnect_in_ms,
             "recovery_endpoints": others.collect::<Vec<_>>(),

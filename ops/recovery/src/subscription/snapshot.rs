@@ -27,7 +27,7 @@ impl Subscription {
             && !self.wants_past
             && budget.try_examine(self.weight)
         {
-            let shown = self.emit_snapshot(table, (Value::Null, &Backfill::new()), out);
+            let shown = self.emit_snapshot(table, Value::Null, None, out);
             budget.charge_filtering(table.rows.len(), self.weight);
             budget.charge_rows(shown, self.weight);
         }
@@ -51,33 +51,28 @@ impl Subscription {
             Some(_) => "complete",
         };
         self.wants_past = false;
-        let backfill_field = json!({ "backfill": status });
-        self.emit_snapshot(
-            table,
-            (backfill_field, history.unwrap_or(&Backfill::new())),
-            out,
-        );
+        self.emit_snapshot(table, json!({ "backfill": status }), history, out);
     }
 
     /// Sequences a snapshot of `table` and returns its number of rows.
     fn emit_snapshot(
         &mut self,
         table: &Table,
-        (more, history): (Value, &Backfill),
+        more: Value,
+        history: Option<&Backfill>,
         out: &mut Outbox<'_>,
     ) -> usize {
         let rows = self.rows(table);
-        let parts = split(rows.iter().map(|row| match history.get(&row.key) {
+        let points = |key: &str| history?.get(key);
+        let parts = split(rows.iter().map(|row| match points(&row.key) {
             Some(points) => {
                 Cow::Owned(merge_objects(row.data.clone(), json!({ "points": points })))
             }
             None => Cow::Borrowed(&row.data),
         }));
         let kind = format!("{}.snapshot", self.topic.channel.as_str());
-        let mut head = merge_objects(
-            json!({ "id": format!("s-{}", out.next()), "parts": parts.len() }),
-            more,
-        );
+        let id = format!("s-{}", out.next());
+        let mut head = merge_objects(json!({ "id": id, "parts": parts.len() }), more);
         if self.topic.channel.has_log() {
             let as_of = self.cursor.intersection(&table.as_of).last_bookmark();
             head = merge_objects(head, json!({ "as_of": as_of }));

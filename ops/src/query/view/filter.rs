@@ -173,25 +173,15 @@ impl SessionFilter {
             record.reverse.src,
             record.reverse.dst,
         ];
+        let has_address = |prefix: IpNet| ends.iter().any(|end| prefix.contains(&end.ip));
+        let has_port = |port: u16| ends.iter().any(|end| end.port == port);
         (record.peering.is_some() || !self.by_peer)
             && self.id.is_none_or(|id| record.id == id)
-            && self
-                .service
-                .as_ref()
-                .is_none_or(|service| record.service == *service)
-            && self
-                .tenant
-                .as_ref()
-                .is_none_or(|tenant| record.tenant.as_ref() == Some(tenant))
-            && self
-                .protocol
-                .is_none_or(|protocol| context.protocol == protocol)
-            && self
-                .address
-                .is_none_or(|prefix| ends.iter().any(|end| prefix.contains(&end.ip)))
-            && self
-                .port
-                .is_none_or(|port| ends.iter().any(|end| end.port == port))
+            && self.service.as_ref().is_none_or(|it| record.service == *it)
+            && (self.tenant.is_none() || self.tenant == record.tenant)
+            && self.protocol.is_none_or(|it| context.protocol == it)
+            && self.address.is_none_or(has_address)
+            && self.port.is_none_or(has_port)
     }
 }
 

@@ -62,17 +62,15 @@ pub(in crate::web) async fn handle(
         .instrument(span.clone())
         .await
         .into_response();
-    span.record(
-        "http.response.status_code",
-        i64::from(response.status().as_u16()),
-    );
+    let status = response.status().as_u16();
+    span.record("http.response.status_code", i64::from(status));
     if response.status().is_server_error() {
         span.record("otel.status_code", "error");
     }
     state.context.port.record_call(CompletedCall {
         method: route.method.as_str(),
         route: &path,
-        status: response.status().as_u16(),
+        status,
         took: state.context.clock.now() - started,
     });
     response
@@ -94,19 +92,12 @@ async fn execute_once(
     // its reply.
     let key = (holder.caller.name, key.to_owned());
     let (head, body) = request.into_parts();
-    let (body, base) = (
-        bytes(body, MAX_REQUEST_BYTES).await?,
-        header_text(&head.headers, "if-match"),
-    );
-    let all = [
-        format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri).as_bytes(),
-        &body,
-    ]
-    .concat();
-    if let Some(reply) = state
-        .idempotency
-        .begin(&key, &all, state.context.clock.now())
-    {
+    let body = bytes(body, MAX_REQUEST_BYTES).await?;
+    let base = header_text(&head.headers, "if-match");
+    let summary = format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri);
+    let all = [summary.as_bytes(), &body].concat();
+    let now = state.context.clock.now();
+    if let Some(reply) = state.idempotency.begin(&key, &all, now) {
         return Ok(reply);
     }
     let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
@@ -157,23 +148,15 @@ async fn execute(
     let more: Option<(HeaderName, String)> = match route.call.kind {
         RouteKind::Plain | RouteKind::ToActive => None,
         RouteKind::Pages | RouteKind::PagesBack => {
-            let has_more = cut_to_page(
-                &mut reply,
-                route.call.list,
-                route.call.kind == RouteKind::PagesBack,
-                (offset, limit),
-            );
+            let is_from_end = route.call.kind == RouteKind::PagesBack;
+            let has_more = cut_to_page(&mut reply, route.call.list, is_from_end, (offset, limit));
             (has_more && offset + limit <= MAX_OFFSET)
                 .then(|| (header::LINK, next_page_link(route, query, offset + limit)))
         }
         RouteKind::Tagged if matches_if_none_match(&head.headers, &tag) => {
             return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
         }
-        RouteKind::Conditional
-            if reply
-                .get("outcome")
-                .is_some_and(|outcome| outcome == "stale") =>
-        {
+        RouteKind::Conditional if reply.get("outcome").is_some_and(|it| it == "stale") => {
             return Err(stale(&tag, reply));
         }
         RouteKind::Tagged | RouteKind::Conditional => Some((header::ETAG, tag)),
@@ -205,18 +188,11 @@ async fn prepare_page(
 
 /// The peer's name if only the peer is active for `group`. Otherwise `None`, and this node handles the request.
 async fn active_peer(state: &HttpState, caller: &Caller, group: Option<&Value>) -> Option<String> {
-    let ha = routes::call(
-        &state.context.slot,
-        (caller.clone(), None),
-        "ShowHa",
-        &Map::new(),
-    )
-    .await
-    .ok()?;
-    let (peer, mut groups) = (
-        ha.pointer("/peer/name")?,
-        ha.get("groups")?.as_array()?.iter(),
-    );
+    let (slot, no_fields) = (&state.context.slot, Map::new());
+    let ha = routes::call(slot, (caller.clone(), None), "ShowHa", &no_fields).await;
+    let ha = ha.ok()?;
+    let peer = ha.pointer("/peer/name")?;
+    let mut groups = ha.get("groups")?.as_array()?.iter();
     let is_there = match groups.find(|it| it.get("name") == group) {
         Some(group) => group.get("active_on")?.as_array()? == std::slice::from_ref(peer),
         None => ha.get("role")? != "active" && ha.pointer("/peer/role")? == "active",
@@ -250,11 +226,8 @@ async fn call(
             .filter(|it| Some(*it) != fields.get("base"))
     {
         let detail = format!("the configuration is \"{revision}\"; {}", refusal.message());
-        return Err(Problem::new(
-            StatusCode::PRECONDITION_FAILED,
-            "stale",
-            detail,
-        ));
+        let problem = Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
+        return Err(problem);
     }
     Err(refusal.into())
 }
@@ -401,11 +374,8 @@ pub(in crate::web) async fn read_json_object(
 
 async fn bytes(body: axum::body::Body, max_bytes: usize) -> Result<axum::body::Bytes, Problem> {
     let too_large = || {
-        Problem::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too-large",
-            format!("the request body is limited to {max_bytes} bytes"),
-        )
+        let detail = format!("the request body is limited to {max_bytes} bytes");
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail)
     };
     // Check Content-Length first, because reading the body sends "100 Continue".
     if usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX) > max_bytes {
@@ -413,19 +383,13 @@ async fn bytes(body: axum::body::Body, max_bytes: usize) -> Result<axum::body::B
     }
     let bytes = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, max_bytes)).await;
     let bytes = bytes.map_err(|_| {
-        Problem::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "late",
-            "timed out reading the request body",
-        )
+        let detail = "timed out reading the request body";
+        Problem::new(StatusCode::REQUEST_TIMEOUT, "late", detail)
     })?;
     bytes.map_err(|_| too_large())
 }
 
 pub(in crate::web) fn reply_with(value: &Value) -> Response {
-    (
-        [(header::CONTENT_TYPE, "application/json")],
-        value.to_string(),
-    )
-        .into_response()
+    let content_type = [(header::CONTENT_TYPE, "application/json")];
+    (content_type, value.to_string()).into_response()
 }

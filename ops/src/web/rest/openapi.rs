@@ -71,15 +71,10 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
             ]);
         }
         RouteKind::Tagged => {
-            parameters.push(parameter(
-                "If-None-Match",
-                "header",
-                &json!({ "type": "string", "description": "The ETag of an earlier reply." }),
-            ));
-            responses.insert(
-                "304".to_owned(),
-                json!({ "description": "The revision has not changed." }),
-            );
+            let tag = json!({ "type": "string", "description": "The ETag of an earlier reply." });
+            parameters.push(parameter("If-None-Match", "header", &tag));
+            let unchanged = json!({ "description": "The revision has not changed." });
+            responses.insert("304".to_owned(), unchanged);
         }
         RouteKind::Conditional => {
             let tag = json!({ "type": "string", "pattern": "^\"[0-9]+\"$", "description": "The ETag of the base revision; alternatively send `base`. Returns 412 if it is stale and 428 if both are missing." });
@@ -89,24 +84,16 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let fields = operation.as_object_mut()?;
     if route.method == Method::GET {
         let input = call.input();
-        parameters.extend(
-            input
-                .fields()
-                .filter(|it| it.name() != "limit")
-                .map(|it| parameter(it.name(), "query", &value(&it, schemas))),
-        );
+        let in_query = input.fields().filter(|it| it.name() != "limit");
+        parameters.extend(in_query.map(|it| parameter(it.name(), "query", &value(&it, schemas))));
     } else {
         parameters.extend(route.is_executed_once().then(idempotency_key));
         let schema = reference(&call.input(), schemas);
-        fields.insert(
-            "requestBody".to_owned(),
-            json!({ "content": { "application/json": { "schema": schema } } }),
-        );
+        let body = json!({ "content": { "application/json": { "schema": schema } } });
+        fields.insert("requestBody".to_owned(), body);
     }
-    fields.extend([
-        ("parameters".to_owned(), parameters.into()),
-        ("responses".to_owned(), responses.into()),
-    ]);
+    fields.insert("parameters".to_owned(), parameters.into());
+    fields.insert("responses".to_owned(), responses.into());
     Some(operation)
 }
 
@@ -142,17 +129,12 @@ fn reference(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> V
     if !schemas.contains_key(name) {
         let is_request = name.ends_with("Request");
         let property = |field: FieldDescriptor| {
-            let schema = value(&field, schemas);
+            let mut schema = value(&field, schemas);
             // NaN and infinity are `null` in JSON.
-            let may_be_null = field.supports_presence() || field.kind() == Kind::Double;
-            (
-                field.name().to_owned(),
-                if may_be_null {
-                    json!({ "anyOf": [schema, { "type": "null" }] })
-                } else {
-                    schema
-                },
-            )
+            if field.supports_presence() || field.kind() == Kind::Double {
+                schema = json!({ "anyOf": [schema, { "type": "null" }] });
+            }
+            (field.name().to_owned(), schema)
         };
         let properties: Map<_, _> = message.fields().map(property).collect();
         let schema = json!({
@@ -199,19 +181,12 @@ fn value(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
 
 /// The leading comment of the item at `path` in the protobuf source.
 fn comment(file: &FileDescriptor, path: &[i32]) -> String {
-    let mut places = file
-        .file_descriptor_proto()
-        .source_code_info
-        .iter()
-        .flat_map(|source| &source.location);
-    let above = places
-        .find(|location| location.path == path)
-        .and_then(|location| location.leading_comments.as_deref());
-    above
-        .unwrap_or_default()
-        .split_whitespace()
-        .collect::<Vec<_>>()
-        .join(" ")
+    let source = file.file_descriptor_proto().source_code_info.iter();
+    let mut locations = source.flat_map(|source| &source.location);
+    let location = locations.find(|location| location.path == path);
+    let comment = location.and_then(|location| location.leading_comments.as_deref());
+    let words: Vec<_> = comment.unwrap_or_default().split_whitespace().collect();
+    words.join(" ")
 }
 
 fn problem() -> Value {
@@ -228,12 +203,8 @@ fn problem() -> Value {
 /// The OpenAPI paths for login and WebSocket tickets, which have no gRPC method.
 fn auth_paths() -> Map<String, Value> {
     let object = |properties: Value| {
-        let required: Vec<_> = properties
-            .as_object()
-            .into_iter()
-            .flat_map(Map::keys)
-            .cloned()
-            .collect();
+        let names = properties.as_object().into_iter().flat_map(Map::keys);
+        let required: Vec<_> = names.cloned().collect();
         json!({ "type": "object", "required": required, "properties": properties })
     };
     let (text, number) = (json!({ "type": "string" }), json!({ "type": "integer" }));

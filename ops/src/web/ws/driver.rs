@@ -97,10 +97,8 @@ impl Driver {
         context: &Arc<Context>,
         status: watch::Sender<Status>,
     ) -> Result<(Self, watch::Receiver<RequiredChannels>), String> {
-        let (settings, (wanted, receiver)) = (
-            context.settings(),
-            watch::channel(RequiredChannels::default()),
-        );
+        let settings = context.settings();
+        let (wanted, receiver) = watch::channel(RequiredChannels::default());
         let driver = Self {
             context: Arc::clone(context),
             status,
@@ -193,10 +191,8 @@ impl Driver {
             self.access_check_at = clock.now() + ACCESS_CHECK_INTERVAL;
             for id in self.hub.principals() {
                 let holder = self.context.port.holder(&id);
-                self.handle(Event::PrincipalUpdated(
-                    id,
-                    holder.map(|it| principal(it, clock)),
-                ));
+                let updated = holder.map(|it| principal(it, clock));
+                self.handle(Event::PrincipalUpdated(id, updated));
             }
             let stats = self.hub.stats();
             self.is_idle = is_unused(&stats);
@@ -229,10 +225,8 @@ impl Driver {
                 self.sockets.remove(id);
             }
             for action in self.hub.handle(event, read_clock(self.context.clock)) {
-                events.extend(
-                    self.perform(action)
-                        .map(|overflowed| Event::Closed(overflowed, None)),
-                );
+                let overflowed = self.perform(action);
+                events.extend(overflowed.map(|id| Event::Closed(id, None)));
             }
         }
     }
@@ -250,13 +244,8 @@ impl Driver {
             Action::SendPeerRequest(number, request) => {
                 let port = Arc::clone(&self.context.port);
                 let asked = async move {
-                    serde_json::from_slice(
-                        &port
-                            .send_to_peer(serde_json::to_vec(&request).ok()?)
-                            .await
-                            .ok()?,
-                    )
-                    .ok()
+                    let request = serde_json::to_vec(&request).ok()?;
+                    serde_json::from_slice(&port.send_to_peer(request).await.ok()?).ok()
                 };
                 self.pending.push(Box::pin(async move {
                     Event::PeerReplyReceived(number, asked.await)
@@ -271,10 +260,8 @@ impl Driver {
                 return None;
             }
             Action::SendPeerReply(number, answer) => {
-                let _receiver_gone = self
-                    .peer_replies
-                    .remove(&number)?
-                    .send(serde_json::to_vec(&answer).ok()?);
+                let sender = self.peer_replies.remove(&number)?;
+                let _receiver_gone = sender.send(serde_json::to_vec(&answer).ok()?);
                 return None;
             }
             Action::AuditRecovery(attempt) => {

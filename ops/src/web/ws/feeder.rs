@@ -9,7 +9,7 @@ use recovery::{Channel, Cursor, Entry, Event, RequiredChannels, Row};
 use runtime::watch;
 
 use super::snapshots::SnapshotSource;
-use crate::web::context::{Context, DriverMessage};
+use crate::web::context::Context;
 
 /// Interval for polling channel state. Metrics are read on every fifth poll.
 const POLL_MS: u64 = 1_000;
@@ -84,12 +84,9 @@ impl<'a> Feeder<'a> {
         while wanted.wait_for(|it| it.has_top).await.is_ok() {
             let started = clock.now();
             self.top.send(SnapshotSource(self.context).top().await);
-            tokio::time::sleep(
-                RANKING_INTERVAL
-                    .0
-                    .max((clock.now() - started).saturating_mul(RANKING_INTERVAL.1)),
-            )
-            .await;
+            let (minimum, factor) = RANKING_INTERVAL;
+            let pause = minimum.max((clock.now() - started).saturating_mul(factor));
+            tokio::time::sleep(pause).await;
             if !wanted.get().has_top {
                 self.top.send(Vec::new());
             }
@@ -101,7 +98,7 @@ impl<'a> Feeder<'a> {
         for entry in &entries {
             logged.advance(&entry.position);
         }
-        self.send_event(Event::Logged(entries)).await;
+        self.context.send_event(Event::Logged(entries)).await;
         self.logged.send(logged);
     }
 
@@ -113,12 +110,8 @@ impl<'a> Feeder<'a> {
             if channel == Channel::Sessions {
                 rows.extend_from_slice(&self.top.get());
             }
-            self.send_event(Event::ChannelState(channel, rows, as_of))
-                .await;
+            let event = Event::ChannelState(channel, rows, as_of);
+            self.context.send_event(event).await;
         }
-    }
-
-    async fn send_event(&self, event: Event) {
-        let _driver_stopped = self.context.driver.send(DriverMessage::Event(event)).await;
     }
 }

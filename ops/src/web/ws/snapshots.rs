@@ -59,17 +59,10 @@ impl SnapshotSource<'_> {
 
     async fn call_node(&self, node: Option<String>, call: &str, fields: &Value) -> Option<Value> {
         let is_elsewhere = node.is_some() && node == self.0.settings().peer;
-        let (caller, empty) = (
-            Caller::administrator("the API's channels".to_owned()),
-            Map::new(),
-        );
-        let pending = routes::call(
-            &self.0.slot,
-            (caller, node),
-            call,
-            fields.as_object().unwrap_or(&empty),
-        );
-        let mut pending = std::pin::pin!(pending);
+        let caller = Caller::administrator("the API's channels".to_owned());
+        let empty = Map::new();
+        let fields = fields.as_object().unwrap_or(&empty);
+        let mut pending = std::pin::pin!(routes::call(&self.0.slot, (caller, node), call, fields));
         for _ in 0..TIMEOUT.1 {
             if let Ok(answer) = tokio::time::timeout(TIMEOUT.0, &mut pending).await {
                 return answer.ok();
@@ -86,10 +79,8 @@ impl SnapshotSource<'_> {
         let settings = self.0.settings();
         let nodes = [&settings.hub.node].into_iter().chain(&settings.peer);
         join_all(nodes.map(async |node| {
-            (
-                node.clone(),
-                self.call_node(Some(node.clone()), call, fields).await,
-            )
+            let reply = self.call_node(Some(node.clone()), call, fields).await;
+            (node.clone(), reply)
         }))
         .await
     }
@@ -116,11 +107,8 @@ impl SnapshotSource<'_> {
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes("ShowHa", &Value::Null).await {
             let mut add = |kind: &str, names, data| {
-                rows.push(Row {
-                    key: format!("{kind}/{node}"),
-                    names,
-                    data: with_field(data, "node", &*node),
-                });
+                let (key, data) = (format!("{kind}/{node}"), with_field(data, "node", &*node));
+                rows.push(Row { key, names, data });
             };
             let Some(ha) = reply else {
                 add("node", UPDATED, json!({ "answers": false }));
@@ -140,10 +128,11 @@ impl SnapshotSource<'_> {
             add("node", UPDATED, with_field(state, "answers", true));
             add("verdict", UPDATED, pick(&ha, &["verdict", "checks"]));
             add("leader", UPDATED, pick(&ha, &["leaders"]));
+            let replication = pick(&ha, &["sessions", "session_lag_ms", "links"]);
             add(
                 "replication",
                 latest_only("cluster.replication"),
-                pick(&ha, &["sessions", "session_lag_ms", "links"]),
+                replication,
             );
         }
         let history = self.call_node(None, "ShowHaHistory", &Value::Null).await?;
@@ -152,70 +141,44 @@ impl SnapshotSource<'_> {
             changed: "failover.phase",
             ..RowEventTypes::default()
         };
-        let failover_row = |it: &Value| Row {
-            key: format!(
-                "failover/{}/{}",
-                string_field(it, "group"),
-                string_field(it, "epoch")
-            ),
-            names,
-            data: it.clone(),
-        };
-        rows.extend(
-            list(&history, "changes")
-                .filter(|it| string_field(it, "change") == "took")
-                .take(10)
-                .map(failover_row),
-        );
+        let takeovers = list(&history, "changes").filter(|it| string_field(it, "change") == "took");
+        for it in takeovers.take(10) {
+            let [group, epoch] = ["group", "epoch"].map(|name| string_field(it, name));
+            let (key, data) = (format!("failover/{group}/{epoch}"), it.clone());
+            rows.push(Row { key, names, data });
+        }
         Some(rows)
     }
 
     async fn config(&self) -> Option<Vec<Row>> {
-        let row = |(node, reply): (String, Option<Value>)| {
+        let names = every_change("config.running");
+        let row = |(key, reply): (String, Option<Value>)| {
             let data = pick(&reply?, &["node", "config_revision"]);
-            Some(Row {
-                key: node,
-                names: every_change("config.running"),
-                data,
-            })
+            Some(Row { key, names, data })
         };
-        Some(
-            self.call_both_nodes("ShowHa", &Value::Null)
-                .await
-                .into_iter()
-                .filter_map(row)
-                .collect::<Vec<_>>(),
-        )
-        .filter(|rows| !rows.is_empty())
+        let replies = self.call_both_nodes("ShowHa", &Value::Null).await;
+        let rows: Vec<_> = replies.into_iter().filter_map(row).collect();
+        (!rows.is_empty()).then_some(rows)
     }
 
     async fn system(&self) -> Option<Vec<Row>> {
-        let data = pick(
-            &self.call_node(None, "ShowVersion", &Value::Null).await?,
-            &["node", "router", "version"],
-        );
+        let version = self.call_node(None, "ShowVersion", &Value::Null).await?;
         Some(vec![Row {
             key: "node".to_owned(),
             names: every_change("system.notice"),
-            data,
+            data: pick(&version, &["node", "router", "version"]),
         }])
     }
 }
 
 fn list<'a>(object: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    object
-        .get(name)
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
+    let items = object.get(name).and_then(Value::as_array);
+    items.into_iter().flatten()
 }
 
 fn string_field(object: &Value, name: &str) -> String {
-    object
-        .get(name)
-        .and_then(Value::as_str)
-        .unwrap_or_default()
-        .to_owned()
+    let text = object.get(name).and_then(Value::as_str);
+    text.unwrap_or_default().to_owned()
 }
 
 fn pick(object: &Value, names: &[&str]) -> Value {

@@ -63,24 +63,16 @@ pub(in crate::web) async fn upgrade(
 async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()> {
     let context = &*state.context;
     let _counted = context.sockets.subscribe();
-    let ((frames, queued), (open, closed), (name, named)) = (
-        mailbox(FRAME_QUEUE_CAPACITY),
-        oneshot::channel(),
-        oneshot::channel(),
-    );
-    context
-        .driver
-        .send(DriverMessage::Opened(
-            address,
-            SocketHandle {
-                frames,
-                _open: open,
-            },
-            name,
-        ))
-        .await
-        .ok()?;
-    let (id, (mut sink, mut stream)) = (named.await.ok()?, socket.split());
+    let (frames, queued) = mailbox(FRAME_QUEUE_CAPACITY);
+    let (open, closed) = oneshot::channel();
+    let (id_sender, id_receiver) = oneshot::channel();
+    let handle = SocketHandle {
+        frames,
+        _open: open,
+    };
+    let opened = DriverMessage::Opened(address, handle, id_sender);
+    context.driver.send(opened).await.ok()?;
+    let (id, (mut sink, mut stream)) = (id_receiver.await.ok()?, socket.split());
     let close_timeout = async {
         let _dropped = closed.await;
         tokio::time::sleep(CLOSE_SEND_TIMEOUT).await;
@@ -91,26 +83,18 @@ async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()
         close = write(context, id, queued, &mut sink) => (None, close),
         () = close_timeout => (None, None),
     };
-    let _driver_stopped = context
-        .driver
-        .send(DriverMessage::Event(Event::Closed(id, code)))
-        .await;
+    context.send_event(Event::Closed(id, code)).await;
     if let Some(Close { code, reason }) = close {
         let frame = Message::Close(Some(CloseFrame {
             code,
             reason: reason.into(),
         }));
-        tokio::time::timeout(CLOSE_SEND_TIMEOUT, sink.send(frame))
-            .await
-            .ok()?
-            .ok()?;
+        let sent = tokio::time::timeout(CLOSE_SEND_TIMEOUT, sink.send(frame)).await;
+        sent.ok()?.ok()?;
     }
     // Drain the socket: closing it with unread data sends a reset, which can discard the last frames.
-    tokio::time::timeout(CLOSE_REPLY_TIMEOUT, async {
-        while let Some(Ok(_)) = stream.next().await {}
-    })
-    .await
-    .ok()
+    let drain = async { while let Some(Ok(_)) = stream.next().await {} };
+    tokio::time::timeout(CLOSE_REPLY_TIMEOUT, drain).await.ok()
 }
 
 /// Forwards received frames to the hub. Returns the close code to report to the hub, and the close frame still to be
@@ -131,11 +115,8 @@ async fn read(
             Some(Ok(Message::Text(text))) => {
                 let request = recovery::Request::read(&text);
                 let holder = request.credential().and_then(|shown| state.redeem(shown));
-                Event::ClientRequest(
-                    id,
-                    request,
-                    holder.map(|holder| principal(holder, state.context.clock)),
-                )
+                let principal = holder.map(|holder| principal(holder, state.context.clock));
+                Event::ClientRequest(id, request, principal)
             }
             Some(Ok(Message::Pong(number))) => {
                 Event::Pong(id, (*number).try_into().map_or(0, u64::from_be_bytes))
@@ -148,13 +129,7 @@ async fn read(
             Some(Err(error)) => return close_for_error(&error).map_or((None, None), fault),
             None => return (None, None),
         };
-        if state
-            .context
-            .driver
-            .send(DriverMessage::Event(event))
-            .await
-            .is_err()
-        {
+        if state.context.send_event(event).await.is_none() {
             // The driver has stopped. Let the writer finish the queued frames.
             return std::future::pending().await;
         }
@@ -198,10 +173,7 @@ async fn write(
         }
         sink.flush().await.ok()?;
         if let Some(seq) = flushed {
-            let _driver_stopped = context
-                .driver
-                .send(DriverMessage::Event(Event::Flushed(id, seq)))
-                .await;
+            context.send_event(Event::Flushed(id, seq)).await;
         }
     }
 }

@@ -69,11 +69,8 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     let tables = root.tables(file, "member").into_iter();
     let members: Vec<_> = tables.filter_map(|it| part::member(it, file)).collect();
     let hooks = super::hook::all(&mut root, file);
-    let tables = root.tables(file, "ha-link");
-    let links: Vec<_> = tables
-        .into_iter()
-        .filter_map(|table| part::ha_link(table, file))
-        .collect();
+    let tables = root.tables(file, "ha-link").into_iter();
+    let links: Vec<_> = tables.filter_map(|it| part::ha_link(it, file)).collect();
     let without_quorum = policy::without_quorum(&mut root, &members, &links, file);
     check_members(&root, &members, file);
     check_links(&links, file);
@@ -137,11 +134,8 @@ fn socket_path(
 /// Checks the number of nodes and witnesses, and that member IDs, names and addresses are unique.
 fn check_members(root: &Table<'_>, members: &[Located<Member>], file: &mut SourceFile<'_>) {
     if members.is_empty() {
-        root.report_if_missing(
-            file,
-            "member",
-            "add [[member]] for each node and the witness",
-        );
+        let next_step = "add [[member]] for each node and the witness";
+        root.report_if_missing(file, "member", next_step);
     }
     for (kind, limit, noun) in [
         (MemberKind::Node, 2, "two nodes"),
@@ -196,14 +190,9 @@ fn local_member(
     members: &[Located<Member>],
     file: &mut SourceFile<'_>,
 ) -> Option<Member> {
-    let local = members
-        .iter()
-        .find(|member| member.value.name == node.value);
+    let local = members.iter().find(|it| it.value.name == node.value);
     if local.is_none() && !members.is_empty() {
-        let names: Vec<_> = members
-            .iter()
-            .map(|member| member.value.name.as_str())
-            .collect();
+        let names: Vec<_> = members.iter().map(|it| it.value.name.as_str()).collect();
         let fault = InvalidValue::new(
             "no member has this name",
             format!("write one of {}", excerpt(&names.join(", "))),
@@ -233,18 +222,18 @@ fn check_role(
         let next_step = "write heartbeat-key-file = \"FILE\"; both nodes have the same key";
         root.report_if_missing(file, "heartbeat-key-file", next_step);
     }
-    for (key, useful) in [
-        // These are allowed before there is a peer, because a cluster grows from one node.
-        ("ha-link", is_node),
-        ("heartbeat-key-file", is_node),
-        ("ha", is_node),
-        ("hook", is_node),
-        ("configuration", is_node),
-        ("port", is_node),
-        ("fast-path", is_node),
-        ("replication-queue", is_node),
+    // A node may have these before there is a peer, because a cluster grows from one node.
+    for key in [
+        "ha-link",
+        "heartbeat-key-file",
+        "ha",
+        "hook",
+        "configuration",
+        "port",
+        "fast-path",
+        "replication-queue",
     ] {
-        if root.has(key) && !useful {
+        if root.has(key) && !is_node {
             let fault = InvalidValue::new(
                 "it has no effect on this member",
                 "remove it: the witness only votes",

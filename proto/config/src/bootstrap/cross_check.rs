@@ -33,12 +33,9 @@ impl Bootstrap {
                 )
             })
             .collect();
+        let is_member = |node: &str| self.members.iter().any(|it| it.name.as_str() == node);
         for node in nodes {
-            if !self
-                .members
-                .iter()
-                .any(|member| member.name.as_str() == node)
-            {
+            if !is_member(node) {
                 problems.push(Problem {
                     severity: Severity::Warning,
                     ..problem(
@@ -58,11 +55,7 @@ impl Bootstrap {
 
 fn problem(path: &str, value: &str, reason: &str, next_step: String) -> Problem {
     Problem {
-        severity: Severity::Error,
-        at: None,
-        path: path.to_owned(),
         value: Some(value.to_owned()),
-        reason: reason.to_owned(),
-        next_step,
+        ..Problem::error(None, path, reason, next_step)
     }
 }

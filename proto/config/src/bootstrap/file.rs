@@ -5,7 +5,7 @@
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::problem::{Position, Problem, Severity};
+use crate::problem::{Position, Problem};
 use crate::schema::InvalidValue;
 use crate::text::{excerpt, nearest};
 
@@ -50,15 +50,10 @@ impl<'a> SourceFile<'a> {
         }
     }
 
-    /// Reports a TOML syntax error.
     pub(super) fn report_syntax_error(&mut self, error: &toml::de::Error) {
         let at = error.span().map(|span| self.position(span.start));
-        let line = at.and_then(|at| {
-            self.text
-                .lines()
-                .zip(1_u32..)
-                .find(|(_, number)| *number == at.line)
-        });
+        let mut lines = self.text.lines().zip(1_u32..);
+        let line = at.and_then(|at| lines.find(|(_, number)| *number == at.line));
         let next_step = match line {
             Some((line, _)) if line.contains('\r') => "the lines end with CR only: use LF or CR LF",
             Some((line, _)) if line.contains('\u{a0}') => {
@@ -78,16 +73,11 @@ impl<'a> SourceFile<'a> {
         fault: InvalidValue,
     ) {
         self.problems.push(Problem {
-            severity: Severity::Error,
-            at,
-            path: path.to_owned(),
             value: value.map(|value| excerpt(&value).into_owned()),
-            reason: fault.reason,
-            next_step: fault.next_step,
+            ..Problem::error(at, path, fault.reason, fault.next_step)
         });
     }
 
-    /// Reports a problem with the value `locate`.
     pub(super) fn report_value<T: ToString>(&mut self, given: &Located<T>, fault: InvalidValue) {
         let value = Some(given.value.to_string());
         self.report(Some(given.at), &given.path, value, fault);
@@ -107,11 +97,7 @@ impl<'a> SourceFile<'a> {
     fn position(&self, offset: usize) -> Position {
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
-        let column = before
-            .rsplit('\n')
-            .next()
-            .map_or(0, |tail| tail.chars().count())
-            + 1;
+        let column = before.chars().rev().take_while(|it| *it != '\n').count() + 1;
         let narrow = |number| u32::try_from(number).unwrap_or(u32::MAX);
         Position {
             line: narrow(line),
@@ -217,7 +203,6 @@ impl<'a> Table<'a> {
         Some(Located { value, path, at })
     }
 
-    /// Reads `key` as an integer.
     pub(super) fn integer(
         &mut self,
         file: &mut SourceFile<'_>,
@@ -230,12 +215,9 @@ impl<'a> Table<'a> {
         let value =
             integer.and_then(|integer| i64::from_str_radix(integer.as_str(), integer.radix()).ok());
         let Some(value) = value else {
-            file.report(
-                Some(at),
-                &path,
-                None,
-                InvalidValue::new("it is not a whole number", "write digits without quotes"),
-            );
+            let fault =
+                InvalidValue::new("it is not a whole number", "write digits without quotes");
+            file.report(Some(at), &path, None, fault);
             return None;
         };
         Some(Located { value, path, at })

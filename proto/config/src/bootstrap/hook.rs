@@ -74,27 +74,18 @@ fn hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
     table.finish(file);
     let example = "write command = [\"/path/to/program\", \"argument\"]";
     let Some((program, arguments)) = command.split_first() else {
-        file.report(
-            Some(table.locate(()).at),
-            &table.path_of("command"),
-            None,
-            InvalidValue::new("it names no program", example),
-        );
+        let fault = InvalidValue::new("it names no program", example);
+        let at = table.locate(()).at;
+        file.report(Some(at), &table.path_of("command"), None, fault);
         return None;
     };
     if !program.value.starts_with('/') {
-        file.report_value(
-            program,
-            InvalidValue::new("it is not an absolute path", example),
-        );
+        let fault = InvalidValue::new("it is not an absolute path", example);
+        file.report_value(program, fault);
     }
     for word in command.iter().filter(|it| it.value.contains('\0')) {
-        file.report(
-            Some(word.at),
-            &word.path,
-            None,
-            InvalidValue::new("it contains a NUL character", "remove the character"),
-        );
+        let fault = InvalidValue::new("it contains a NUL character", "remove the character");
+        file.report(Some(word.at), &word.path, None, fault);
     }
     Some(Hook {
         program: program.value.into(),

@@ -12,7 +12,6 @@ use super::{HaLink, Member, MemberKind, Security};
 use crate::keyword::{self, Keyword};
 use crate::schema::{InvalidValue, Kind};
 
-/// The maximum number of HA links.
 const MAX_LINKS: usize = 4;
 
 /// Reads the required `key` as a name.
@@ -130,10 +129,7 @@ pub(super) fn member(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<
         table.report_if_missing(file, "kind", "write kind = \"node\" or \"witness\"");
     }
     let texts = table.texts(file, "addresses");
-    let addresses: Vec<_> = texts
-        .iter()
-        .filter_map(|text| endpoint(file, text))
-        .collect();
+    let addresses: Vec<_> = texts.iter().filter_map(|it| endpoint(file, it)).collect();
     if texts.is_empty() {
         table.report_if_missing(file, "addresses", "write addresses = [\"198.18.0.1:7400\"]");
     }
@@ -194,7 +190,6 @@ pub(super) fn ha_link(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option
     link
 }
 
-/// Reports an error if there are more than `MAX_LINKS` HA links.
 pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     if let Some(extra) = links.get(MAX_LINKS) {
         let fault = InvalidValue::new(
@@ -209,12 +204,8 @@ pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<
 /// million take some gigabytes.
 pub(super) fn replication_queue(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
     let next_step = "write a number from 100 to 10000000, or remove it for 200000";
-    bounded(
-        root,
-        file,
-        ("replication-queue", 100..=10_000_000),
-        next_step,
-    )
+    let range = 100..=10_000_000;
+    bounded(root, file, ("replication-queue", range), next_step)
 }
 
 /// Reads the round-trip time to the most distant member. The limit of 500 ms covers a satellite link; beyond it,
@@ -277,11 +268,9 @@ pub(super) fn security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Optio
             Some(Security::InsecureLab)
         }
         (None, None) => {
-            root.report_if_missing(
-                file,
-                "tls",
-                "add [tls] with ca, certificate and key, or insecure-lab = true in a lab",
-            );
+            let next_step =
+                "add [tls] with ca, certificate and key, or insecure-lab = true in a lab";
+            root.report_if_missing(file, "tls", next_step);
             None
         }
     }

@@ -77,18 +77,13 @@ fn report_if_present(table: &Table<'_>, key: &str, why: &str, file: &mut SourceF
 
 fn duration(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Duration> {
     let next_step = "write a time from 2s to 1h, such as \"3s\"";
-    match parse_duration(given.value) {
-        Some(duration) if (MIN_HOLD_TIME..=MAX_HOLD_TIME).contains(&duration) => Some(duration),
-        Some(_) => {
-            file.report_value(given, InvalidValue::new("it is outside 2s–1h", next_step));
-            None
-        }
-        None => {
-            let fault = InvalidValue::new("it is not a number followed by s, m or h", next_step);
-            file.report_value(given, fault);
-            None
-        }
-    }
+    let reason = match parse_duration(given.value) {
+        Some(time) if (MIN_HOLD_TIME..=MAX_HOLD_TIME).contains(&time) => return Some(time),
+        Some(_) => "it is outside 2s–1h",
+        None => "it is not a number followed by s, m or h",
+    };
+    file.report_value(given, InvalidValue::new(reason, next_step));
+    None
 }
 
 fn parse_duration(text: &str) -> Option<Duration> {
@@ -135,10 +130,8 @@ fn anchors(
     }
     if let Some(extra) = texts.get(MAX_ANCHORS) {
         let reason = format!("at most {MAX_ANCHORS} anchors are allowed");
-        file.report_value(
-            extra,
-            InvalidValue::new(reason, "keep the most independent ones"),
-        );
+        let fault = InvalidValue::new(reason, "keep the most independent ones");
+        file.report_value(extra, fault);
     }
     tie_breakers
 }

@@ -61,19 +61,15 @@ impl Changes {
             .collect();
         if leaf.is_list() {
             for word in leaving {
-                self.push(
-                    Edit::Unset(path.clone(), leaf, Some(word.text.clone())),
-                    leaf.disturbs,
-                );
+                let edit = Edit::Unset(path.clone(), leaf, Some(word.text.clone()));
+                self.push(edit, leaf.disturbs);
             }
         } else if new.is_empty() {
             self.push(Edit::Unset(path.clone(), leaf, None), leaf.disturbs);
         }
         for word in wanted {
-            self.push(
-                Edit::Set(path.clone(), leaf, word.text.clone()),
-                leaf.disturbs,
-            );
+            let edit = Edit::Set(path.clone(), leaf, word.text.clone());
+            self.push(edit, leaf.disturbs);
         }
     }
 
@@ -96,27 +92,20 @@ impl Changes {
                 None => self.push(Edit::Delete(path.child(entry)), worst_impact(entry)),
             }
         }
-        for entry in new
-            .blocks(branch)
-            .filter(|entry| former(entry) != Some(entry))
-        {
+        for entry in new.blocks(branch).filter(|it| former(it) != Some(*it)) {
             self.block(former(entry), entry, &path.child(entry));
         }
         // New entries are now at the end. Keep the longest prefix of the wanted order that is already in sequence, and
         // move the rest to the end.
         let mut wanted = new.blocks(branch).peekable();
-        for entry in staying
-            .into_iter()
-            .chain(new.blocks(branch).filter(|it| former(it).is_none()))
-        {
+        let added = new.blocks(branch).filter(|it| former(it).is_none());
+        for entry in staying.into_iter().chain(added) {
             wanted.next_if(|wanted| wanted.keys == entry.keys);
         }
         for entry in wanted {
             let worst = branch.keys.iter().map(|key| key.disturbs).max();
-            self.push(
-                Edit::Move(path.child(entry), MoveTarget::Last),
-                worst.unwrap_or(ChangeImpact::None),
-            );
+            let edit = Edit::Move(path.child(entry), MoveTarget::Last);
+            self.push(edit, worst.unwrap_or(ChangeImpact::None));
         }
     }
 }

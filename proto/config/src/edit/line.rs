@@ -13,32 +13,25 @@ impl Edit {
         };
         let words = split(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
         let mut words = words.into_iter().map(|(word, _)| word).peekable();
-        let deletes = words
-            .next_if(|it| it.eq_ignore_ascii_case("delete"))
-            .is_some();
-        let moves = !deletes
-            && words
-                .next_if(|it| it.eq_ignore_ascii_case("move"))
-                .is_some();
-        words.next_if(|it| it.eq_ignore_ascii_case("config"));
+        let mut skip = |keyword: &str| {
+            words
+                .next_if(|it| it.eq_ignore_ascii_case(keyword))
+                .is_some()
+        };
+        let deletes = skip("delete");
+        let moves = !deletes && skip("move");
+        skip("config");
         let words: Vec<_> = words.collect();
         let ResolvedPath { path, end, used } = Path::default().follow(&words)?;
+        let rest = words.get(used..).unwrap_or_default();
         if moves {
-            let target = move_target(
-                words.get(used..).unwrap_or_default(),
-                path.branch().keys.len(),
-            );
-            let target = target.filter(|_| matches!(end, PathEnd::Block));
-            return target
-                .map(|target| Self::Move(path, target))
-                .ok_or_else(|| {
-                    misread(
-                        used,
-                        "move takes a list entry, then first, last, before KEY or after KEY",
-                    )
-                });
+            let usage = "move takes a list entry, then first, last, before KEY or after KEY";
+            return match (end, move_target(rest, path.branch().keys.len())) {
+                (PathEnd::Block, Some(target)) => Ok(Self::Move(path, target)),
+                _ => Err(misread(used, usage)),
+            };
         }
-        match (end, words.get(used..).unwrap_or_default(), deletes) {
+        match (end, rest, deletes) {
             (PathEnd::Block, [], false) if used > 0 => Ok(Self::Create(path)),
             (PathEnd::Block, [], true) if used > 0 => Ok(Self::Delete(path)),
             (PathEnd::Block, ..) => Err(PathError::unknown(&words, used, path.branch().words())),

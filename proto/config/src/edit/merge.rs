@@ -44,11 +44,11 @@ pub struct Conflict {
 /// The conflicts between the changes that `ours` and `theirs` have made to `base`.
 pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<Conflict> {
     let their_edits = edits(base, theirs);
-    let marks = EditIndex::of(&their_edits);
-    let crossed = edits(base, ours)
+    let index = EditIndex::of(&their_edits);
+    let conflicting = edits(base, ours)
         .into_iter()
-        .filter_map(|edit| marks.conflict_with(&edit));
-    let places: BTreeMap<_, _> = crossed
+        .filter_map(|edit| index.conflict_with(&edit));
+    let places: BTreeMap<_, _> = conflicting
         .map(|(path, leaf)| (display_path(&path, leaf), (path, leaf)))
         .collect();
     let conflict = |(name, (path, leaf))| {
@@ -119,21 +119,21 @@ fn parent_path(path: &Path) -> Path {
 /// Applies the changes from `base` to `ours` to a copy of `theirs`. `winner` decides conflicts.
 pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Side) -> Merged {
     let their_edits = edits(base, theirs);
-    let marks = EditIndex::of(&their_edits);
+    let index = EditIndex::of(&their_edits);
     let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
     let orders = conflicting_orders(base, ours, theirs);
     for edit in edits(base, ours) {
         if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_of(entry))) {
             continue;
         }
-        let crossed = marks.conflict_with(&edit);
+        let conflicting = index.conflict_with(&edit);
         let is_restored =
             path_and_ancestors(edit.path()).any(|path| restored.contains(&path.to_string()));
-        if is_restored || crossed.is_some() && winner == Side::Theirs {
+        if is_restored || conflicting.is_some() && winner == Side::Theirs {
             continue;
         }
         // A block that `theirs` has deleted is restored whole, not just with the changes of `ours`.
-        let gone = crossed.and_then(|(path, leaf)| {
+        let gone = conflicting.and_then(|(path, leaf)| {
             Some((ours.find(&path).ok().filter(|_| leaf.is_none())?, path))
         });
         let changes = gone.map(|(block, path)| {
@@ -179,28 +179,25 @@ struct EditIndex<'a> {
 
 impl<'a> EditIndex<'a> {
     fn of(edits: &'a [Edit]) -> Self {
-        let mut marks = Self::default();
+        let mut index = Self::default();
         for edit in edits {
-            marks.values.extend(single_value(edit));
+            index.values.extend(single_value(edit));
             if let Edit::Delete(path) = edit {
-                marks.deleted.insert(path.to_string());
+                index.deleted.insert(path.to_string());
             } else if adds_content(edit) {
-                marks
+                index
                     .added_to
                     .extend(path_and_ancestors(edit.path()).map(|path| path.to_string()));
             }
         }
-        marks
+        index
     }
 
     /// The block or leaf at which `edit` conflicts with the indexed edits, if any.
     fn conflict_with(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
         let path = edit.path();
         if let Some((leaf, value)) = single_value(edit)
-            && self
-                .values
-                .get(&leaf)
-                .is_some_and(|theirs| *theirs != value)
+            && self.values.get(&leaf).is_some_and(|it| *it != value)
         {
             return Some((path.clone(), edit.leaf()));
         }
@@ -243,10 +240,8 @@ fn describe_content(
 ) -> String {
     let word = match (leaf, side.find(path)) {
         (Some(leaf), _) => {
-            return side
-                .values(path, leaf)
-                .pop()
-                .unwrap_or_else(|| "(not set)".to_owned());
+            let value = side.values(path, leaf).pop();
+            return value.unwrap_or_else(|| "(not set)".to_owned());
         }
         (None, Err(_)) => "(deleted)",
         (None, found) if found == base.find(path) => "(there)",

@@ -98,17 +98,10 @@ impl PathError {
         let all = || known.join(", ");
         let reason = match words.get(index) {
             None => format!("something is missing here: {}", all()),
-            Some(word) => match nearest(word, known.iter().copied()) {
-                Some(near) => format!(
-                    "'{}' is not known here; did you mean {near}?",
-                    excerpt(word)
-                ),
-                None if known.is_empty() => "nothing can follow here".to_owned(),
-                None => format!(
-                    "'{}' is not known here; these are: {}",
-                    excerpt(word),
-                    all()
-                ),
+            Some(word) => match (excerpt(word), nearest(word, known.iter().copied())) {
+                (word, Some(near)) => format!("'{word}' is not known here; did you mean {near}?"),
+                (_, None) if known.is_empty() => "nothing can follow here".to_owned(),
+                (word, None) => format!("'{word}' is not known here; these are: {}", all()),
             },
         };
         Self {
@@ -168,10 +161,8 @@ impl Path {
             let (here, Some(word)) = (path.branch(), words.get(used)) else {
                 break PathEnd::Block;
             };
-            let key = here
-                .keys
-                .iter()
-                .position(|key| key.name.eq_ignore_ascii_case(word));
+            let mut leaves = here.keys.iter();
+            let key = leaves.position(|key| key.name.eq_ignore_ascii_case(word));
             used += 1;
             let branch = match (key, here.item(word)) {
                 (Some(index), _) => break PathEnd::Key(index),
@@ -210,7 +201,6 @@ impl Path {
         self.clone().then(PathStep::of(inner))
     }
 
-    /// Appends `step` to the path.
     pub(crate) fn then(mut self, step: PathStep) -> Self {
         self.0.push(step);
         self

@@ -3,9 +3,7 @@
 use std::borrow::Cow;
 
 use crate::candidate::Word;
-
-use crate::problem::{Position, Problem, Severity};
-use crate::text::excerpt;
+use crate::problem::{Position, Problem};
 
 /// The maximum token length in characters; no schema value is half as long. A name is repeated in the paths and
 /// messages of everything below it, so an unlimited one could inflate the output without bound.
@@ -88,7 +86,9 @@ fn tokenize(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
             Cow::Borrowed(rest.split_at(length).0)
         };
         if word.len() > MAX_TOKEN_CHARS && word.chars().nth(MAX_TOKEN_CHARS).is_some() {
-            return Err(too_long(at, &word));
+            let reason = format!("a word has {MAX_TOKEN_CHARS} characters at most");
+            let next_step = "shorten it; is a quote or a line break missing?";
+            return Err(Problem::error(Some(at), "word", reason, next_step).with_value(&word));
         }
         words.push(Token {
             text: word,
@@ -126,17 +126,6 @@ fn read_quoted(rest: &mut impl Iterator<Item = char>, word: &mut String) -> Resu
     }
 }
 
-fn too_long(at: Position, word: &str) -> Problem {
-    Problem {
-        severity: Severity::Error,
-        at: Some(at),
-        path: "word".to_owned(),
-        value: Some(excerpt(word).into_owned()),
-        reason: format!("a word has {MAX_TOKEN_CHARS} characters at most"),
-        next_step: "shorten it; is a quote or a line break missing?".to_owned(),
-    }
-}
-
 fn quote_problem(at: Position, fault: QuoteError) -> Problem {
     let (reason, next_step) = match fault {
         QuoteError::Unterminated => (
@@ -152,12 +141,5 @@ fn quote_problem(at: Position, fault: QuoteError) -> Problem {
             "put a space between".to_owned(),
         ),
     };
-    Problem {
-        severity: Severity::Error,
-        at: Some(at),
-        path: "quoted word".to_owned(),
-        value: None,
-        reason,
-        next_step,
-    }
+    Problem::error(Some(at), "quoted word", reason, next_step)
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use super::lexer::{self, Line, Token};
 use crate::candidate::{Block, Candidate, PutOutcome, Word, path_of};
 use crate::findings::Findings;
-use crate::problem::{Position, Problem, Severity};
+use crate::problem::{Position, Problem};
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
 use crate::secrets::mask_if_secret;
 use crate::text::{excerpt, nearest, strip_bom};
@@ -36,14 +36,7 @@ pub(crate) fn read_with_spelling(text: &str) -> (Candidate, Findings, bool) {
     let mut candidate = Candidate::default();
     if !text.trim_end().contains('\n') && text.trim().contains('\r') {
         let at = Some(Position { line: 1, column: 1 });
-        let problem = candidate
-            .config
-            .block_problem("its lines end with CR only", "use LF or CR LF");
-        parser.findings.error(Problem {
-            at,
-            path: display_path(""),
-            ..problem
-        });
+        parser.report_at(at, "", "its lines end with CR only", "use LF or CR LF");
     } else {
         parser.parse_top_level(&mut candidate.config);
     }
@@ -54,11 +47,6 @@ struct Parser<I: Iterator> {
     rest: core::iter::Peekable<I>,
     findings: Findings,
     is_respelled: bool,
-}
-
-/// A block whose `exit` has not been read yet, with the position at which it was opened.
-struct OpenBlock {
-    at: Option<Position>,
 }
 
 impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
@@ -98,16 +86,12 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 "exit" => self.report(
                     first,
                     "",
-                    "there is no open block to close".to_owned(),
-                    "remove it, or look for an extra exit above".to_owned(),
+                    "there is no open block to close",
+                    "remove it, or look for an extra exit above",
                 ),
                 _ => {
-                    self.report(
-                        first,
-                        "",
-                        "a configuration starts with config".to_owned(),
-                        "begin with a line that says config".to_owned(),
-                    );
+                    let next_step = "begin with a line that says config";
+                    self.report(first, "", "a configuration starts with config", next_step);
                     self.skip_below(&line);
                 }
             }
@@ -115,7 +99,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 
     /// Parses the lines of an open block, up to its `exit`.
-    fn parse_block(&mut self, block: &mut Block, opened: &OpenBlock) {
+    fn parse_block(&mut self, block: &mut Block, opened_at: Option<Position>) {
         while let Some(line) = self.next_if(|_| true) {
             let Some((first, rest)) = line.words.split_first() else {
                 continue;
@@ -123,28 +107,19 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             if first.is("exit") {
                 self.check_keyword_case(first);
                 if let Some(extra) = rest.first() {
-                    self.report(
-                        extra,
-                        &block.path,
-                        "nothing can follow exit".to_owned(),
-                        "put it on a line of its own".to_owned(),
-                    );
+                    let next_step = "put it on a line of its own";
+                    self.report(extra, &block.path, "nothing can follow exit", next_step);
                 }
                 return;
             }
             self.parse_line(block, &line, first, &line.words);
         }
-        self.findings.error(Problem {
-            severity: Severity::Error,
-            at: opened.at,
-            path: display_path(&block.path),
-            value: None,
-            reason: "the file ends before its exit".to_owned(),
-            next_step: "add the missing exit; is the file complete?".to_owned(),
-        });
+        let reason = "the file ends before its exit";
+        let next_step = "add the missing exit; is the file complete?";
+        self.report_at(opened_at, &block.path, reason, next_step);
     }
 
-    /// Parses one line: descends from `parse_block` along its keywords, to a value or to a block that stays open.
+    /// Parses one line: descends from `block` along its keywords, to a value or to a block that stays open.
     fn parse_line(
         &mut self,
         mut block: &mut Block,
@@ -152,7 +127,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         last: &Token<'t>,
         mut words: &[Token<'t>],
     ) {
-        let mut last = last;
+        let mut opened_at = last.at;
         loop {
             let Some((word, rest)) = words.split_first() else {
                 let is_entry = !block.path.is_empty() && starts_with_config(line);
@@ -161,7 +136,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 if is_entry && self.peek().is_none_or(starts_with_config) {
                     return;
                 }
-                return self.parse_block(block, &OpenBlock { at: last.at });
+                return self.parse_block(block, opened_at);
             };
             self.check_keyword_case(word);
             if let Some(key) = block.branch.keys.iter().position(|key| word.is(key.name)) {
@@ -176,7 +151,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                     };
                     block = self.enter(block, branch, keys, word.at);
                     words = rest;
-                    last = word;
+                    opened_at = word.at;
                 }
                 None => {
                     self.report_unknown_keyword(block, word);
@@ -223,28 +198,16 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         let Some(value) = self.single_value(&block.path, word, rest) else {
             return;
         };
-        let typed = block
-            .branch
-            .keys
-            .get(key)
-            .map(|leaf| self.standard_spelling(leaf, value));
-        let Some(own) = block
-            .keys
-            .get(key)
-            .filter(|own| Some(*own) != typed.as_ref())
-        else {
-            return;
-        };
-        self.report(
-            value,
-            &join(&block.path, &word.text),
-            format!(
-                "it is not {}, the {} of this block",
-                excerpt(&own.text),
-                word.text
-            ),
-            format!("type {}, or leave the line out", excerpt(&own.text)),
-        );
+        let leaf = block.branch.keys.get(key);
+        let typed = leaf.map(|leaf| self.standard_spelling(leaf, value));
+        if let Some(own) = block.keys.get(key)
+            && Some(own) != typed.as_ref()
+        {
+            let own = excerpt(&own.text);
+            let reason = format!("it is not {own}, the {} of this block", word.text);
+            let next_step = format!("type {own}, or leave the line out");
+            self.report(value, &join(&block.path, &word.text), &reason, &next_step);
+        }
     }
 
     fn parse_value(
@@ -274,15 +237,10 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     fn set_leaf(&mut self, block: &mut Block, leaf: &'static Leaf, value: Word, typed: &Token<'_>) {
         if let PutOutcome::Conflict(first) = block.put(leaf, value) {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
-            self.report(
-                &masked(leaf, typed),
-                &join(&block.path, leaf.name),
-                format!(
-                    "it is already {}{place}, and takes one value",
-                    excerpt(mask_if_secret(leaf, &first.text))
-                ),
-                "keep one of the two lines".to_owned(),
-            );
+            let first = excerpt(mask_if_secret(leaf, &first.text));
+            let reason = format!("it is already {first}{place}, and takes one value");
+            let (path, typed) = (join(&block.path, leaf.name), masked(leaf, typed));
+            self.report(&typed, &path, &reason, "keep one of the two lines");
         }
     }
 
@@ -296,22 +254,16 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         match rest {
             [value] => Some(value),
             [] => {
-                self.findings.error(Problem {
-                    severity: Severity::Error,
-                    at: word.at,
-                    path: display_path(&join(path, &word.text)),
-                    value: None,
-                    reason: "no value follows it".to_owned(),
-                    next_step: "type its value on the same line".to_owned(),
-                });
+                let (path, next_step) = (join(path, &word.text), "type its value on the same line");
+                self.report_at(word.at, &path, "no value follows it", next_step);
                 None
             }
             [_, extra, ..] => {
                 self.report(
                     extra,
                     &join(path, &word.text),
-                    "it takes one value on a line, and more follow".to_owned(),
-                    "quote a value that has spaces; repeat the line for a list".to_owned(),
+                    "it takes one value on a line, and more follow",
+                    "quote a value that has spaces; repeat the line for a list",
                 );
                 None
             }
@@ -327,24 +279,16 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     ) {
         let keys: Vec<_> = branch.keys.iter().map(|key| key.name).collect();
         let missing = keys.get(typed..).unwrap_or_default().join(" and ");
-        self.findings.error(Problem {
-            severity: Severity::Error,
-            at: word.at,
-            path: display_path(&path_of(&block.path, branch, &[])),
-            value: None,
-            reason: format!("its {missing} is missing"),
-            next_step: format!("type {} <{}>", branch.name, keys.join("> <")),
-        });
+        let path = path_of(&block.path, branch, &[]);
+        let reason = format!("its {missing} is missing");
+        let next_step = format!("type {} <{}>", branch.name, keys.join("> <"));
+        self.report_at(word.at, &path, &reason, &next_step);
     }
 
     fn report_unknown_keyword(&mut self, block: &Block, word: &Token<'_>) {
-        self.findings.error_with(|| Problem {
-            severity: Severity::Error,
-            at: word.at,
-            path: display_path(&block.path),
-            value: Some(excerpt(&word.text).into_owned()),
-            reason: "unknown keyword".to_owned(),
-            next_step: suggest_keyword(word, block),
+        self.findings.error_with(|| {
+            let (path, next_step) = (display_path(&block.path), suggest_keyword(word, block));
+            Problem::error(word.at, path, "unknown keyword", next_step).with_value(&word.text)
         });
     }
 
@@ -362,15 +306,14 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         self.next_if(its_exit);
     }
 
-    fn report(&mut self, word: &Token<'_>, path: &str, reason: String, next_step: String) {
-        self.findings.error(Problem {
-            severity: Severity::Error,
-            at: word.at,
-            path: display_path(path),
-            value: Some(excerpt(&word.text).into_owned()),
-            reason,
-            next_step,
-        });
+    fn report(&mut self, word: &Token<'_>, path: &str, reason: &str, next_step: &str) {
+        let problem = Problem::error(word.at, display_path(path), reason, next_step);
+        self.findings.error(problem.with_value(&word.text));
+    }
+
+    fn report_at(&mut self, at: Option<Position>, path: &str, reason: &str, next_step: &str) {
+        let problem = Problem::error(at, display_path(path), reason, next_step);
+        self.findings.error(problem);
     }
 }
 
@@ -387,12 +330,12 @@ fn masked(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
     }
 }
 
-/// Suggests a fix for a keyword that is not valid in `parse_block`.
+/// Suggests a fix for a keyword that is not valid in `block`.
 fn suggest_keyword(word: &Token<'_>, block: &Block) -> String {
     if let Some(near) = nearest(&word.text, block.branch.words()) {
         return format!("did you mean {near}?");
     }
-    if let Some(home) = keyword_parent(&word.text) {
+    if let Some(Some(home)) = KEYWORD_PARENTS.get(&*word.text) {
         return format!("it belongs in {home}; is an exit missing or too many?");
     }
     match block.branch.words().collect::<Vec<_>>().as_slice() {
@@ -416,11 +359,6 @@ fn display_path(path: &str) -> String {
     } else {
         path.to_owned()
     }
-}
-
-/// The path of the branch that contains the keyword `word`, if exactly one branch does.
-fn keyword_parent(word: &str) -> Option<&'static str> {
-    KEYWORD_PARENTS.get(word)?.as_deref()
 }
 
 /// Maps each schema keyword to the path of its branch, or to `None` if it occurs in several branches.

@@ -1,10 +1,9 @@
 //! Schema of users, roles and API keys.
 
-use types::ClusterVersion;
 use types::access::Capability;
 
 use super::authority::NAME;
-use super::{Branch, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 
 /// A permission that a role grants.
@@ -23,39 +22,36 @@ pub static RESOURCE_ID: Leaf = Leaf::new(
 );
 
 /// A configuration subtree to which a role's write access is limited.
-pub static RESOURCE: Branch = Branch {
-    name: "resource",
-    keys: &[&RESOURCE_ID],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
-};
+pub static RESOURCE: Branch = Branch::list(
+    "resource",
+    &[&RESOURCE_ID],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
+);
 
 /// A named set of permissions.
-pub static ROLE: Branch = Branch {
-    name: "role",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static ROLE: Branch = Branch::list(
+    "role",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&CAPABILITY),
         Item::Branch(&RESOURCE),
     ],
-    since: ClusterVersion::V13,
-    help: "A named set of permissions.",
-};
+    "A named set of permissions.",
+);
 
 /// Key of a user's `role` entry: the role name.
 pub static USER_ROLE_NAME: Leaf =
     Leaf::new("name", Kind::Reference("role"), "The name of the role.");
 
 /// A role assigned to a user.
-pub static USER_ROLE: Branch = Branch {
-    name: "role",
-    keys: &[&USER_ROLE_NAME],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "A role that the user has; without any, the user may only read state.",
-};
+pub static USER_ROLE: Branch = Branch::list(
+    "role",
+    &[&USER_ROLE_NAME],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A role that the user has; without any, the user may only read state.",
+);
 
 /// The Unix account that authenticates as this user.
 pub static UID: Leaf = Leaf::new(
@@ -72,18 +68,17 @@ pub static PASSWORD_HASH: Leaf = Leaf::new(
 );
 
 /// An operator account.
-pub static USER: Branch = Branch {
-    name: "user",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static USER: Branch = Branch::list(
+    "user",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&UID),
         Item::Leaf(&PASSWORD_HASH),
         Item::Branch(&USER_ROLE),
     ],
-    since: ClusterVersion::V13,
-    help: "An operator. Once a user exists, only configured users, root and the account that runs the node have access.",
-};
+    "An operator. Once a user exists, only configured users, root and the account that runs the node have access.",
+);
 
 /// A permission of an API key.
 pub static SCOPE: Leaf = Leaf::new(
@@ -110,31 +105,28 @@ pub static KEY_HASH: Leaf = Leaf::new(
 .required();
 
 /// An API key, with which programs authenticate.
-pub static API_KEY: Branch = Branch {
-    name: "api-key",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static API_KEY: Branch = Branch::list(
+    "api-key",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&KEY_USER),
         Item::Leaf(&SCOPE),
         Item::Leaf(&KEY_HASH),
     ],
-    since: ClusterVersion::V13,
-    help: "A credential for programs.",
-};
+    "A credential for programs.",
+);
 
 /// The `access-management` container: roles, users and API keys.
-pub static ACCESS: Branch = Branch {
-    name: "access-management",
-    keys: &[],
-    items: &[
+pub static ACCESS: Branch = Branch::container(
+    "access-management",
+    &[
         Item::Branch(&ROLE),
         Item::Branch(&USER),
         Item::Branch(&API_KEY),
     ],
-    since: ClusterVersion::V13,
-    help: "Access control.",
-};
+    "Access control.",
+);
 
 /// The number of consecutive wrong passwords that locks a user out.
 pub static DENY: Leaf = Leaf::new(
@@ -162,14 +154,12 @@ pub static MINIMUM_LENGTH: Leaf = Leaf::new(
 .default("9");
 
 /// Password length and lockout rules.
-pub static PASSWORD_POLICY: Branch = Branch {
-    name: "password-policy",
-    keys: &[],
-    items: &[
+pub static PASSWORD_POLICY: Branch = Branch::container(
+    "password-policy",
+    &[
         Item::Leaf(&DENY),
         Item::Leaf(&UNLOCK_TIME),
         Item::Leaf(&MINIMUM_LENGTH),
     ],
-    since: ClusterVersion::V13,
-    help: "Password length and lockout rules.",
-};
+    "Password length and lockout rules.",
+);

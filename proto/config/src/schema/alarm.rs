@@ -1,10 +1,9 @@
 //! Schema of session processor alarm thresholds and alarm shelving.
 
-use types::ClusterVersion;
 use types::alarm::{Category, Severity};
 
 use super::authority::NAME;
-use super::{Branch, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::MatchType;
 
@@ -54,19 +53,17 @@ pub static CLEAR_WINDOW: Leaf = Leaf::new(
 pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default("95").unit("%");
 
 /// Thresholds of the session processor overload alarms.
-pub static THRESHOLD_PROFILE: Branch = Branch {
-    name: "service-area-alarm-threshold-profile",
-    keys: &[],
-    items: &[
+pub static THRESHOLD_PROFILE: Branch = Branch::container(
+    "service-area-alarm-threshold-profile",
+    &[
         Item::Leaf(&TRIGGER_THRESHOLD),
         Item::Leaf(&TRIGGER_WINDOW),
         Item::Leaf(&CLEAR_THRESHOLD),
         Item::Leaf(&CLEAR_WINDOW),
         Item::Leaf(&THREAD_THRESHOLD),
     ],
-    since: ClusterVersion::V13,
-    help: "Thresholds of the session processor overload alarms.",
-};
+    "Thresholds of the session processor overload alarms.",
+);
 
 /// Shelves alarms by category.
 pub static CATEGORY: Leaf = Leaf::new(
@@ -119,11 +116,11 @@ pub static MATCH_TYPE: Leaf = Leaf::new(
 .default("all");
 
 /// A named set of criteria for alarms to hide from the default view.
-pub static SHELF: Branch = Branch {
-    name: "shelf",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static SHELF: Branch = Branch::list(
+    "shelf",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&CATEGORY),
         Item::Leaf(&SEVERITY),
         Item::Leaf(&NODE_NAME),
@@ -133,15 +130,12 @@ pub static SHELF: Branch = Branch {
         Item::Leaf(&MESSAGE_REGEX),
         Item::Leaf(&MATCH_TYPE),
     ],
-    since: ClusterVersion::V13,
-    help: "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
-};
+    "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
+);
 
 /// The `alarm-shelving` container, which holds all shelves.
-pub static SHELVING: Branch = Branch {
-    name: "alarm-shelving",
-    keys: &[],
-    items: &[Item::Branch(&SHELF)],
-    since: ClusterVersion::V13,
-    help: "Hides alarms that need no action.",
-};
+pub static SHELVING: Branch = Branch::container(
+    "alarm-shelving",
+    &[Item::Branch(&SHELF)],
+    "Hides alarms that need no action.",
+);

@@ -1,9 +1,7 @@
 //! Schema of the HTTPS API, WebSocket sessions and reports.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
-use super::{Branch, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::Replication;
 
@@ -151,13 +149,12 @@ pub static PROMETHEUS: Leaf = Leaf::new(
 pub static PREFIX: Leaf = Leaf::new("prefix", Kind::Prefix, "The clients' addresses.");
 
 /// A prefix whose clients are exempt from per-address limits.
-pub static TRUSTED_PREFIX: Branch = Branch {
-    name: "trusted-prefix",
-    keys: &[&PREFIX],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "Addresses that many clients share, such as a NOC's: per-address limits do not apply.",
-};
+pub static TRUSTED_PREFIX: Branch = Branch::list(
+    "trusted-prefix",
+    &[&PREFIX],
+    &[Item::Leaf(&DESCRIPTION)],
+    "Addresses that many clients share, such as a NOC's: per-address limits do not apply.",
+);
 
 /// Key of an `allowed-origin` entry: the origin's URL.
 pub static ORIGIN: Leaf = Leaf::new(
@@ -167,19 +164,17 @@ pub static ORIGIN: Leaf = Leaf::new(
 );
 
 /// A web origin that may call the API.
-pub static ALLOWED_ORIGIN: Branch = Branch {
-    name: "allowed-origin",
-    keys: &[&ORIGIN],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "A web origin that may call the API, in addition to the nodes' own addresses.",
-};
+pub static ALLOWED_ORIGIN: Branch = Branch::list(
+    "allowed-origin",
+    &[&ORIGIN],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A web origin that may call the API, in addition to the nodes' own addresses.",
+);
 
 /// The API over HTTPS.
-pub static API: Branch = Branch {
-    name: "api",
-    keys: &[],
-    items: &[
+pub static API: Branch = Branch::container(
+    "api",
+    &[
         Item::Leaf(&PORT),
         Item::Leaf(&REQUESTS),
         Item::Leaf(&CONNECTIONS),
@@ -200,9 +195,8 @@ pub static API: Branch = Branch {
         Item::Branch(&TRUSTED_PREFIX),
         Item::Branch(&ALLOWED_ORIGIN),
     ],
-    since: ClusterVersion::V13,
-    help: "REST, WebSocket and the web page, on the nodes that have an api-address.",
-};
+    "REST, WebSocket and the web page, on the nodes that have an api-address.",
+);
 
 /// The metric that a report graph shows.
 pub static GRAPH_METRIC: Leaf = Leaf::new(
@@ -223,24 +217,22 @@ pub static GRAPH_SERIES: Leaf = Leaf::new(
 );
 
 /// A graph of a report.
-pub static GRAPH: Branch = Branch {
-    name: "graph",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static GRAPH: Branch = Branch::list(
+    "graph",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&GRAPH_METRIC),
         Item::Leaf(&GRAPH_NODE),
         Item::Leaf(&GRAPH_SERIES),
     ],
-    since: ClusterVersion::V13,
-    help: "One metric over time.",
-};
+    "One metric over time.",
+);
 
 /// A custom report.
-pub static REPORT: Branch = Branch {
-    name: "report",
-    keys: &[&NAME],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&GRAPH)],
-    since: ClusterVersion::V13,
-    help: "Graphs that the web page shows together.",
-};
+pub static REPORT: Branch = Branch::list(
+    "report",
+    &[&NAME],
+    &[Item::Leaf(&DESCRIPTION), Item::Branch(&GRAPH)],
+    "Graphs that the web page shows together.",
+);

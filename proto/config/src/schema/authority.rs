@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::router::ROUTER;
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use super::{access, alarm, firewall, metrics, peer};
 use crate::keyword::words;
 use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportStateEnforcement};
@@ -16,42 +16,35 @@ pub static TENANT_NAME: Leaf = Leaf::new(
 );
 
 /// Key of a tenant's `member` entry: a neighborhood.
-pub static MEMBER_NEIGHBORHOOD: Leaf = Leaf::new(
+pub static MEMBER_NEIGHBORHOOD: Leaf = Leaf::flow(
     "neighborhood",
     Kind::Reference("neighborhood"),
     "The neighborhood in which the senders are: the network-interfaces that list it.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Source prefixes that belong to a tenant.
-pub static MEMBER_ADDRESS: Leaf = Leaf::new(
+pub static MEMBER_ADDRESS: Leaf = Leaf::flow(
     "address",
     Kind::Prefix,
     "Prefix of the senders; repeat the line for several. The longest prefix decides among tenants.",
 )
-.at_least_one()
-.disturbs(ChangeImpact::Flow);
+.at_least_one();
 
 /// Assigns source addresses in a neighborhood to a tenant.
-pub static TENANT_MEMBER: Branch = Branch {
-    name: "member",
-    keys: &[&MEMBER_NEIGHBORHOOD],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&MEMBER_ADDRESS)],
-    since: ClusterVersion::V13,
-    help: "Senders that belong to the tenant where the network-interface itself names no tenant.",
-};
+pub static TENANT_MEMBER: Branch = Branch::list(
+    "member",
+    &[&MEMBER_NEIGHBORHOOD],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&MEMBER_ADDRESS)],
+    "Senders that belong to the tenant where the network-interface itself names no tenant.",
+);
 
 /// A tenant: a group of traffic sources that access policies refer to.
-pub static TENANT: Branch = Branch {
-    name: "tenant",
-    keys: &[&TENANT_NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
-        Item::Branch(&TENANT_MEMBER),
-    ],
-    since: ClusterVersion::V13,
-    help: "A population of users; network-interfaces say whose traffic they receive.",
-};
+pub static TENANT: Branch = Branch::list(
+    "tenant",
+    &[&TENANT_NAME],
+    &[Item::Leaf(&DESCRIPTION), Item::Branch(&TENANT_MEMBER)],
+    "A population of users; network-interfaces say whose traffic they receive.",
+);
 
 /// The `name` leaf, which is the key of most lists.
 pub static NAME: Leaf = Leaf::new("name", Kind::Name, "Name of the entry, unique in its list.");
@@ -61,64 +54,58 @@ pub static AUTHORITY_NAME: Leaf =
     Leaf::new("name", Kind::Name, "Name of the administrative domain.").required();
 
 /// Key of a `transport` entry: TCP, UDP or ICMP.
-pub static PROTOCOL: Leaf = Leaf::new(
+pub static PROTOCOL: Leaf = Leaf::flow(
     "protocol",
     Kind::Choice(words::<TransportProtocol>),
     "The protocol; icmp means ICMPv6 too where addresses are IPv6.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Key of a `port-range` entry: its first port.
-pub static START_PORT: Leaf = Leaf::new(
+pub static START_PORT: Leaf = Leaf::flow(
     "start-port",
     Kind::number(1, 65535),
     "First destination port of the range.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The last port of a `port-range`.
-pub static END_PORT: Leaf = Leaf::new(
+pub static END_PORT: Leaf = Leaf::flow(
     "end-port",
     Kind::number(1, 65535),
     "Last destination port of the range; if omitted, the range is one port.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// A range of destination ports of a `transport`.
-pub static PORT_RANGE: Branch = Branch {
-    name: "port-range",
-    keys: &[&START_PORT],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&END_PORT)],
-    since: ClusterVersion::V13,
-    help: "Destination ports; without any, all ports. ICMP has none.",
-};
+pub static PORT_RANGE: Branch = Branch::list(
+    "port-range",
+    &[&START_PORT],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&END_PORT)],
+    "Destination ports; without any, all ports. ICMP has none.",
+);
 
 /// A transport protocol and its destination ports, for matching traffic.
-pub static TRANSPORT: Branch = Branch {
-    name: "transport",
-    keys: &[&PROTOCOL],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&PORT_RANGE)],
-    since: ClusterVersion::V13,
-    help: "A protocol with its ports; a service with no transport and no ip-protocol takes all traffic to its addresses.",
-};
+pub static TRANSPORT: Branch = Branch::list(
+    "transport",
+    &[&PROTOCOL],
+    &[Item::Leaf(&DESCRIPTION), Item::Branch(&PORT_RANGE)],
+    "A protocol with its ports; a service with no transport and no ip-protocol takes all traffic to its addresses.",
+);
 
 /// Key of an `ip-protocol` entry: the IP protocol number.
-pub static PROTOCOL_NUMBER: Leaf = Leaf::new(
+pub static PROTOCOL_NUMBER: Leaf = Leaf::flow(
     "number",
     Kind::number(1, 254),
     "The IP protocol number, such as 47 for GRE or 50 for ESP.",
 )
-.since(ClusterVersion::V15)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V15);
 
 /// An IP protocol other than TCP, UDP and ICMP, for matching traffic.
-pub static IP_PROTOCOL: Branch = Branch {
-    name: "ip-protocol",
-    keys: &[&PROTOCOL_NUMBER],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V15,
-    help: "An IP protocol other than TCP, UDP and ICMP.",
-};
+pub static IP_PROTOCOL: Branch = Branch::list(
+    "ip-protocol",
+    &[&PROTOCOL_NUMBER],
+    &[Item::Leaf(&DESCRIPTION)],
+    "An IP protocol other than TCP, UDP and ICMP.",
+)
+.since(ClusterVersion::V15);
 
 /// The idle timeout of established sessions.
 pub static TIMEOUT: Leaf = Leaf::new(
@@ -139,94 +126,85 @@ pub static INITIAL_TIMEOUT: Leaf = Leaf::new(
 .unit("ms");
 
 /// Idle timeouts for the listed protocols and ports.
-pub static SESSION_TYPE: Branch = Branch {
-    name: "session-type",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static SESSION_TYPE: Branch = Branch::list(
+    "session-type",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&TIMEOUT),
         Item::Leaf(&INITIAL_TIMEOUT),
         Item::Branch(&TRANSPORT),
         Item::Branch(&IP_PROTOCOL),
     ],
-    since: ClusterVersion::V13,
-    help: "Idle timeouts for the transports it lists, instead of the protocol's own.",
-};
+    "Idle timeouts for the transports it lists, instead of the protocol's own.",
+);
 
 /// Whether a service is enabled.
-pub static SERVICE_ENABLED: Leaf = Leaf::new(
+pub static SERVICE_ENABLED: Leaf = Leaf::flow(
     "enabled",
     Kind::Flag,
     "Whether the service is offered; its sessions end with it.",
 )
-.default("true")
-.disturbs(ChangeImpact::Flow);
+.default("true");
 
 /// Whether a service allows or denies sources that match no access-policy.
-pub static SCOPE: Leaf = Leaf::new(
+pub static SCOPE: Leaf = Leaf::flow(
     "scope",
     Kind::Choice(words::<Scope>),
     "Default when no access-policy matches: deny (private) or allow (public).",
 )
-.default("private")
-.disturbs(ChangeImpact::Flow);
+.default("private");
 
 /// The destination prefixes of a service.
-pub static SERVICE_ADDRESS: Leaf = Leaf::new(
+pub static SERVICE_ADDRESS: Leaf = Leaf::flow(
     "address",
     Kind::Prefix,
-    "Destination prefix of the service; repeat the line for several. Required without interface-address.").list()
-.disturbs(ChangeImpact::Flow);
+    "Destination prefix of the service; repeat the line for several. Required without interface-address.").list();
 
 /// Key of an `access-policy` entry: the tenant or prefix to match.
-pub static SOURCE: Leaf = Leaf::new(
+pub static SOURCE: Leaf = Leaf::flow(
     "source",
     Kind::Source,
     "The source to match: a tenant with its children, a prefix, or tenant@prefix.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Whether an access-policy allows or denies its source.
-pub static PERMISSION: Leaf = Leaf::new(
+pub static PERMISSION: Leaf = Leaf::flow(
     "permission",
     Kind::Choice(words::<Permission>),
     "Whether the source may use the service.",
 )
-.default("allow")
-.disturbs(ChangeImpact::Flow);
+.default("allow");
 
 /// One line of a service's access list.
-pub static ACCESS_POLICY: Branch = Branch {
-    name: "access-policy",
-    keys: &[&SOURCE],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&PERMISSION)],
-    since: ClusterVersion::V13,
-    help: "Who may use the service; the entry with the most specific source decides.",
-};
+pub static ACCESS_POLICY: Branch = Branch::list(
+    "access-policy",
+    &[&SOURCE],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PERMISSION)],
+    "Who may use the service; the entry with the most specific source decides.",
+);
 
 /// Whether a service's sessions may be translated.
-pub static SERVICE_SOURCE_NAT: Leaf = Leaf::new(
+pub static SERVICE_SOURCE_NAT: Leaf = Leaf::flow(
     "source-nat",
     Kind::Choice(words::<SourceNat>),
     "Whether its sessions get the egress network-interface's address, if that has source-nat, or never.",
 )
-.default("network-interface")
-.disturbs(ChangeImpact::Flow);
+.default("network-interface");
 
 /// The policy of a service.
-pub static SERVICE_POLICY_REF: Leaf = Leaf::new(
+pub static SERVICE_POLICY_REF: Leaf = Leaf::flow(
     "service-policy",
     Kind::Reference("service-policy"),
     "The service-policy that its sessions follow; if omitted, that policy's defaults.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// A service: destination prefixes and ports that tenants may be allowed to reach.
-pub static SERVICE: Branch = Branch {
-    name: "service",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static SERVICE: Branch = Branch::list(
+    "service",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SERVICE_ENABLED),
         Item::Leaf(&SCOPE),
         Item::Leaf(&SERVICE_ADDRESS),
@@ -240,25 +218,23 @@ pub static SERVICE: Branch = Branch {
         Item::Leaf(&SERVICE_POLICY_REF),
         Item::Leaf(&peer::SERVICE_SECURITY),
     ],
-    since: ClusterVersion::V13,
-    help: "A destination that tenants may reach; the longest prefix decides among services.",
-};
+    "A destination that tenants may reach; the longest prefix decides among services.",
+);
 
 /// How to handle mid-stream TCP packets that match no session.
-pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::new(
+pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::flow(
     "transport-state-enforcement",
     Kind::Choice(words::<TransportStateEnforcement>),
     "TCP in mid-flow without a session: answer with RST (reset), drop (block), or create a session (allow).",
 )
-.default("reset")
-.disturbs(ChangeImpact::Flow);
+.default("reset");
 
 /// Named session handling and path selection settings that services refer to.
-pub static SERVICE_POLICY: Branch = Branch {
-    name: "service-policy",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static SERVICE_POLICY: Branch = Branch::list(
+    "service-policy",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&TRANSPORT_STATE_ENFORCEMENT),
         Item::Leaf(&peer::SESSION_RESILIENCY),
         Item::Leaf(&peer::PATH_QUALITY_FILTER),
@@ -268,15 +244,13 @@ pub static SERVICE_POLICY: Branch = Branch {
         Item::Leaf(&peer::BEST_EFFORT),
         Item::Branch(&peer::VECTOR_COST),
     ],
-    since: ClusterVersion::V13,
-    help: "A behaviour that services refer to by name.",
-};
+    "A behaviour that services refer to by name.",
+);
 
 /// The administrative domain.
-pub static AUTHORITY: Branch = Branch {
-    name: "authority",
-    keys: &[],
-    items: &[
+pub static AUTHORITY: Branch = Branch::container(
+    "authority",
+    &[
         Item::Leaf(&AUTHORITY_NAME),
         Item::Branch(&TENANT),
         Item::Branch(&SESSION_TYPE),
@@ -297,6 +271,5 @@ pub static AUTHORITY: Branch = Branch {
         Item::Branch(&access::PASSWORD_POLICY),
         Item::Branch(&ROUTER),
     ],
-    since: ClusterVersion::V13,
-    help: "One administrative domain: its tenants, its services and its routers.",
-};
+    "One administrative domain: its tenants, its services and its routers.",
+);

@@ -4,305 +4,281 @@ use types::ClusterVersion;
 
 use super::policy::{LOCAL_PREFERENCE, MED, PREFIX, PREPEND};
 use super::routing::REDISTRIBUTE;
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::RestartMode;
 
 /// Key of a `routing-protocol` entry; always `bgp`.
-pub static PROTOCOL: Leaf =
-    Leaf::new("type", Kind::Only("bgp"), "The protocol.").disturbs(ChangeImpact::Flow);
+pub static PROTOCOL: Leaf = Leaf::flow("type", Kind::Only("bgp"), "The protocol.");
 
 /// The local autonomous system number.
-pub static LOCAL_AS: Leaf = Leaf::new(
+pub static LOCAL_AS: Leaf = Leaf::flow(
     "local-as",
     Kind::number(1, 4_294_967_294),
     "The number of this autonomous system.",
 )
-.required()
-.disturbs(ChangeImpact::Flow);
+.required();
 
 /// The maximum number of equal-cost BGP paths.
-pub static MAXIMUM_PATHS: Leaf = Leaf::new(
+pub static MAXIMUM_PATHS: Leaf = Leaf::flow(
     "maximum-paths",
     Kind::number(1, 64),
     "Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.",
 )
-.default("1")
-.disturbs(ChangeImpact::Flow);
+.default("1");
 
 /// The BGP hold time (RFC 4271 §10).
-pub static HOLD_TIME: Leaf = Leaf::new(
+pub static HOLD_TIME: Leaf = Leaf::flow(
     "hold-time",
     Kind::number(3, 65_535),
     "A neighbor is declared down after this much silence; keepalives are sent at a third of it.",
 )
 .default("90")
-.unit("s")
-.disturbs(ChangeImpact::Flow);
+.unit("s");
 
 /// The interval between BGP connection attempts (RFC 4271 §10).
-pub static CONNECT_RETRY: Leaf = Leaf::new(
+pub static CONNECT_RETRY: Leaf = Leaf::flow(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between two attempts to connect. After a takeover most neighbors refuse the first one.",
 )
 .default("2")
-.unit("s")
-.disturbs(ChangeImpact::Flow);
+.unit("s");
 
 /// The interval between BGP keepalives (RFC 4271 §10).
-pub static KEEPALIVE_INTERVAL: Leaf = Leaf::new(
+pub static KEEPALIVE_INTERVAL: Leaf = Leaf::flow(
     "keepalive-interval",
     Kind::number(1, 21_845),
     "Time between keepalives. A third of the hold-time is the default and the maximum.",
 )
 .unit("s")
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// Overrides [`HOLD_TIME`] for one neighbour.
-pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::new(
+pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::flow(
     "hold-time",
     Kind::number(3, 65_535),
     "The hold time offered to this neighbor.",
 )
 .unit("s")
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// Overrides [`CONNECT_RETRY`] for one neighbour.
-pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::new(
+pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::flow(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between attempts to connect to this neighbor.",
 )
 .unit("s")
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// One neighbour's timers.
-pub static NEIGHBOR_TIMERS: Branch = Branch {
-    name: "timers",
-    keys: &[],
-    items: &[
+pub static NEIGHBOR_TIMERS: Branch = Branch::container(
+    "timers",
+    &[
         Item::Leaf(&NEIGHBOR_HOLD_TIME),
         Item::Leaf(&KEEPALIVE_INTERVAL),
         Item::Leaf(&NEIGHBOR_CONNECT_RETRY),
     ],
-    since: ClusterVersion::V16,
-    help: "Overrides the protocol's timers, from the next session on.",
-};
+    "Overrides the protocol's timers, from the next session on.",
+)
+.since(ClusterVersion::V16);
 
 /// The default BGP timers of all neighbours.
-pub static TIMERS: Branch = Branch {
-    name: "timers",
-    keys: &[],
-    items: &[
+pub static TIMERS: Branch = Branch::container(
+    "timers",
+    &[
         Item::Leaf(&HOLD_TIME),
         Item::Leaf(&KEEPALIVE_INTERVAL),
         Item::Leaf(&CONNECT_RETRY),
     ],
-    since: ClusterVersion::V13,
-    help: "Timers of all neighbors.",
-};
+    "Timers of all neighbors.",
+);
 
 /// The BGP graceful restart mode (RFC 4724 §4).
-pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
-     (enabled), which a takeover without loss needs.").default("helper").disturbs(ChangeImpact::Flow);
+pub static RESTART_MODE: Leaf = Leaf::flow("mode", Kind::Choice(words::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
+     (enabled), which a takeover without loss needs.").default("helper");
 
 /// The restart time advertised to BGP neighbours (RFC 4724 §3).
-pub static RESTART_TIME: Leaf = Leaf::new(
+pub static RESTART_TIME: Leaf = Leaf::flow(
     "restart-time",
     Kind::number(1, 4_095),
     "How long neighbors are asked to wait for this router.",
 )
 .default("120")
-.unit("s")
-.disturbs(ChangeImpact::Flow);
+.unit("s");
 
 /// How long stale routes of a restarted neighbour are kept without an End-of-RIB (RFC 4724 §4.2).
-pub static STALE_ROUTES_TIME: Leaf = Leaf::new(
+pub static STALE_ROUTES_TIME: Leaf = Leaf::flow(
     "stale-routes-time",
     Kind::number(1, 4_095),
     "How long the routes of a neighbor that is back are kept without its End-of-RIB.",
 )
 .default("360")
-.unit("s")
-.disturbs(ChangeImpact::Flow);
+.unit("s");
 
 /// Graceful restart.
-pub static GRACEFUL_RESTART: Branch = Branch {
-    name: "graceful-restart",
-    keys: &[],
-    items: &[
+pub static GRACEFUL_RESTART: Branch = Branch::container(
+    "graceful-restart",
+    &[
         Item::Leaf(&RESTART_MODE),
         Item::Leaf(&RESTART_TIME),
         Item::Leaf(&STALE_ROUTES_TIME),
     ],
-    since: ClusterVersion::V13,
-    help: "Keeps forwarding while BGP restarts (RFC 4724).",
-};
+    "Keeps forwarding while BGP restarts (RFC 4724).",
+);
 
 /// A prefix that this router originates in BGP.
-pub static NETWORK: Branch = Branch {
-    name: "network",
-    keys: &[&PREFIX],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "Announce this prefix, whether a route leads there or not.",
-};
+pub static NETWORK: Branch = Branch::list(
+    "network",
+    &[&PREFIX],
+    &[Item::Leaf(&DESCRIPTION)],
+    "Announce this prefix, whether a route leads there or not.",
+);
 
 /// BGP path attributes that a node announces while it is not active.
-pub static STANDBY: Branch = Branch {
-    name: "standby",
-    keys: &[],
-    items: &[
+pub static STANDBY: Branch = Branch::container(
+    "standby",
+    &[
         Item::Leaf(&LOCAL_PREFERENCE),
         Item::Leaf(&MED),
         Item::Leaf(&PREPEND),
     ],
-    since: ClusterVersion::V13,
-    help: "Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
-};
+    "Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
+);
 
 /// Key of a neighbour.
-pub static NEIGHBOR_ADDRESS: Leaf = Leaf::new("neighbor-address", Kind::Address, "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.").disturbs(ChangeImpact::Flow);
+pub static NEIGHBOR_ADDRESS: Leaf = Leaf::flow(
+    "neighbor-address",
+    Kind::Address,
+    "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.",
+);
 
 /// The neighbour's autonomous system number.
-pub static NEIGHBOR_AS: Leaf = Leaf::new(
+pub static NEIGHBOR_AS: Leaf = Leaf::flow(
     "neighbor-as",
     Kind::number(1, 4_294_967_294),
     "The number of its autonomous system.",
 )
-.required()
-.disturbs(ChangeImpact::Flow);
+.required();
 
 /// Administratively disables the session with a neighbour.
-pub static SHUTDOWN: Leaf = Leaf::new(
+pub static SHUTDOWN: Leaf = Leaf::flow(
     "shutdown",
     Kind::Flag,
     "Administratively disables the session.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// The TCP MD5 password of a BGP session (RFC 2385).
-pub static PASSWORD: Leaf = Leaf::new(
+pub static PASSWORD: Leaf = Leaf::flow(
     "auth-password",
     Kind::Password,
     "Signs the connection (TCP MD5, RFC 2385). It is never shown again.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The TTL for a BGP neighbour that is not directly connected.
-pub static MULTIHOP: Leaf = Leaf::new(
+pub static MULTIHOP: Leaf = Leaf::flow(
     "multihop-ttl",
     Kind::number(2, 255),
     "Maximum hop count to a neighbor that is not on a connected subnet.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The maximum number of prefixes accepted from a neighbour (RFC 4486 §4).
-pub static MAXIMUM_PREFIXES: Leaf = Leaf::new(
+pub static MAXIMUM_PREFIXES: Leaf = Leaf::flow(
     "maximum-prefixes",
     Kind::number(1, 4_294_967_295),
     "The session ends when it announces more.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The warning threshold of the prefix limit.
-pub static PREFIXES_WARNING: Leaf = Leaf::new(
+pub static PREFIXES_WARNING: Leaf = Leaf::flow(
     "maximum-prefixes-warning",
     Kind::number(1, 100),
     "Logs a warning at this share of maximum-prefixes.",
 )
 .default("75")
 .unit("%")
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// The delay before reconnecting after the prefix limit ended the session.
-pub static PREFIXES_RESTART: Leaf = Leaf::new("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static PREFIXES_RESTART: Leaf = Leaf::flow("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16);
 
 /// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
-pub static NEXT_HOP_SELF: Leaf = Leaf::new("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static NEXT_HOP_SELF: Leaf = Leaf::flow("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16);
 
 /// Whether to wait for the neighbour to open the connection (RFC 4271 §8.1.1).
-pub static PASSIVE_MODE: Leaf = Leaf::new(
+pub static PASSIVE_MODE: Leaf = Leaf::flow(
     "passive-mode",
     Kind::Flag,
     "Waits for the neighbor to connect.",
 )
 .default("false")
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// The loopback interface that provides the source address of a BGP session.
-pub static ROUTING_INTERFACE: Leaf = Leaf::new(
+pub static ROUTING_INTERFACE: Leaf = Leaf::flow(
     "routing-interface",
     Kind::Name,
     "The interface of the routing instance whose address is used.",
 )
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// The source address of a BGP session.
-pub static LOCAL_ADDRESS: Branch = Branch {
-    name: "local-address",
-    keys: &[],
-    items: &[Item::Leaf(&ROUTING_INTERFACE)],
-    since: ClusterVersion::V16,
-    help: "The local end of the session; by default the address of the interface towards the neighbor.",
-};
+pub static LOCAL_ADDRESS: Branch = Branch::container(
+    "local-address",
+    &[Item::Leaf(&ROUTING_INTERFACE)],
+    "The local end of the session; by default the address of the interface towards the neighbor.",
+)
+.since(ClusterVersion::V16);
 
 /// The TCP settings of a BGP session.
-pub static TRANSPORT: Branch = Branch {
-    name: "transport",
-    keys: &[],
-    items: &[Item::Leaf(&PASSIVE_MODE), Item::Branch(&LOCAL_ADDRESS)],
-    since: ClusterVersion::V16,
-    help: "The TCP connection of the session.",
-};
+pub static TRANSPORT: Branch = Branch::container(
+    "transport",
+    &[Item::Leaf(&PASSIVE_MODE), Item::Branch(&LOCAL_ADDRESS)],
+    "The TCP connection of the session.",
+)
+.since(ClusterVersion::V16);
 
 /// The policy that filters routes received from a neighbour.
-pub static INBOUND_POLICY: Leaf = Leaf::new(
+pub static INBOUND_POLICY: Leaf = Leaf::flow(
     "inbound-policy",
     Kind::Reference("policy"),
     "Filters received routes; by default all are accepted.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The policy that filters routes advertised to a neighbour.
-pub static OUTBOUND_POLICY: Leaf = Leaf::new("outbound-policy", Kind::Reference("policy"), "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.").disturbs(ChangeImpact::Flow);
+pub static OUTBOUND_POLICY: Leaf = Leaf::flow(
+    "outbound-policy",
+    Kind::Reference("policy"),
+    "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.",
+);
 
 /// The BFD transmit and receive interval (RFC 5880 §6.8.2).
-pub static BFD_INTERVAL: Leaf = Leaf::new(
+pub static BFD_INTERVAL: Leaf = Leaf::flow(
     "interval",
     Kind::number(50, 60_000),
     "Time between two packets, in both directions.",
 )
 .default("1000")
-.unit("ms")
-.disturbs(ChangeImpact::Flow);
+.unit("ms");
 
 /// The BFD detection time multiplier (RFC 5880 §6.8.4).
-pub static BFD_MULTIPLIER: Leaf = Leaf::new("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8").disturbs(ChangeImpact::Flow);
+pub static BFD_MULTIPLIER: Leaf = Leaf::flow("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");
 
 /// BFD for a BGP session.
-pub static BFD: Branch = Branch {
-    name: "bfd",
-    keys: &[],
-    items: &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
-    since: ClusterVersion::V13,
-    help: "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
-};
+pub static BFD: Branch = Branch::container(
+    "bfd",
+    &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
+    "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
+);
 
 /// A BGP neighbour.
-pub static NEIGHBOR: Branch = Branch {
-    name: "neighbor",
-    keys: &[&NEIGHBOR_ADDRESS],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static NEIGHBOR: Branch = Branch::list(
+    "neighbor",
+    &[&NEIGHBOR_ADDRESS],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&NEIGHBOR_AS),
         Item::Leaf(&SHUTDOWN),
         Item::Leaf(&PASSWORD),
@@ -317,16 +293,15 @@ pub static NEIGHBOR: Branch = Branch {
         Item::Branch(&TRANSPORT),
         Item::Branch(&BFD),
     ],
-    since: ClusterVersion::V13,
-    help: "A BGP peer.",
-};
+    "A BGP peer.",
+);
 
 /// The `routing-protocol bgp` block.
-pub static BGP: Branch = Branch {
-    name: "routing-protocol",
-    keys: &[&PROTOCOL],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static BGP: Branch = Branch::list(
+    "routing-protocol",
+    &[&PROTOCOL],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&LOCAL_AS),
         Item::Leaf(&MAXIMUM_PATHS),
         Item::Branch(&TIMERS),
@@ -336,6 +311,5 @@ pub static BGP: Branch = Branch {
         Item::Branch(&STANDBY),
         Item::Branch(&NEIGHBOR),
     ],
-    since: ClusterVersion::V13,
-    help: "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",
-};
+    "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",
+);

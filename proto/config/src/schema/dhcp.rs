@@ -42,13 +42,12 @@ pub static DNS_SERVER: Leaf = leaf(
 .list();
 
 /// The upstream resolvers.
-pub static DNS: Branch = Branch {
-    name: "dns",
-    keys: &[],
-    items: &[Item::Leaf(&DNS_SERVER)],
-    since: ClusterVersion::V16,
-    help: "The resolvers for the DNS forwarder and for DHCP clients.",
-};
+pub static DNS: Branch = Branch::container(
+    "dns",
+    &[Item::Leaf(&DNS_SERVER)],
+    "The resolvers for the DNS forwarder and for DHCP clients.",
+)
+.since(ClusterVersion::V16);
 
 /// The `sname` field.
 pub static SERVER_NAME: Leaf = leaf(
@@ -142,13 +141,13 @@ pub static ROUTE_GATEWAY: Leaf =
     leaf("gateway", Kind::Address, "A router on the clients' subnet.").required();
 
 /// Option 121.
-pub static CLIENT_ROUTE: Branch = Branch {
-    name: "static-route",
-    keys: &[&ROUTE_DESTINATION],
-    items: &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ROUTE_GATEWAY)],
-    since: ClusterVersion::V16,
-    help: "A classless static route (RFC 3442) for DHCP clients.",
-};
+pub static CLIENT_ROUTE: Branch = Branch::list(
+    "static-route",
+    &[&ROUTE_DESTINATION],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ROUTE_GATEWAY)],
+    "A classless static route (RFC 3442) for DHCP clients.",
+)
+.since(ClusterVersion::V16);
 
 /// Key of a custom option.
 pub static CODE: Leaf = leaf("code", Kind::number(1, 254), "The option code.");
@@ -177,17 +176,17 @@ pub static ENCODED_TYPE: Leaf = leaf(
 .default("string");
 
 /// A custom option.
-pub static CUSTOM: Branch = Branch {
-    name: "custom",
-    keys: &[&CODE],
-    items: &[
+pub static CUSTOM: Branch = Branch::list(
+    "custom",
+    &[&CODE],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&VALUE),
         Item::Leaf(&ENCODED_TYPE),
     ],
-    since: ClusterVersion::V16,
-    help: "Another DHCP option, sent whether or not the client requests it.",
-};
+    "Another DHCP option, sent whether or not the client requests it.",
+)
+.since(ClusterVersion::V16);
 
 /// The given items, followed by the DHCP options.
 macro_rules! with_options {
@@ -223,17 +222,17 @@ pub static CLIENT_IDENTIFIER: Leaf = leaf(
 );
 
 /// A static assignment.
-pub static STATIC_ASSIGNMENT: Branch = Branch {
-    name: "static-assignment",
-    keys: &[&ASSIGNED_ADDRESS],
-    items: with_options![
+pub static STATIC_ASSIGNMENT: Branch = Branch::list(
+    "static-assignment",
+    &[&ASSIGNED_ADDRESS],
+    with_options![
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&LINK_LAYER_ADDRESS),
         Item::Leaf(&CLIENT_IDENTIFIER)
     ],
-    since: ClusterVersion::V16,
-    help: "An address that the DHCP server reserves for one host.",
-};
+    "An address that the DHCP server reserves for one host.",
+)
+.since(ClusterVersion::V16);
 
 /// Key of a pool.
 pub static START_ADDRESS: Leaf = leaf("start-address", Kind::Address, "The first address.");
@@ -242,17 +241,17 @@ pub static START_ADDRESS: Leaf = leaf("start-address", Kind::Address, "The first
 pub static END_ADDRESS: Leaf = leaf("end-address", Kind::Address, "The last address.").required();
 
 /// A pool.
-pub static ADDRESS_POOL: Branch = Branch {
-    name: "address-pool",
-    keys: &[&START_ADDRESS],
-    items: with_options![
+pub static ADDRESS_POOL: Branch = Branch::list(
+    "address-pool",
+    &[&START_ADDRESS],
+    with_options![
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&END_ADDRESS),
         Item::Branch(&STATIC_ASSIGNMENT)
     ],
-    since: ClusterVersion::V16,
-    help: "A range of addresses that the DHCP server leases.",
-};
+    "A range of addresses that the DHCP server leases.",
+)
+.since(ClusterVersion::V16);
 
 /// The `service-type` of the DHCP server.
 pub const DHCP_SERVER: &str = "dhcp-server";

@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf, TermKind};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf, TermKind};
 use crate::keyword::{Keyword, words};
 use crate::valid::{RateScope, Reaches, RuleAction};
 
@@ -35,9 +35,7 @@ impl Keyword for Reaches {
 }
 
 const fn setting(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help)
-        .since(ClusterVersion::V17)
-        .disturbs(ChangeImpact::Flow)
+    Leaf::flow(name, kind, help).since(ClusterVersion::V17)
 }
 
 const fn condition(name: &'static str, kind: TermKind, help: &'static str) -> Leaf {
@@ -78,19 +76,19 @@ pub static REFRESH_INTERVAL: Leaf = Leaf::new(
 .since(ClusterVersion::V17);
 
 /// A named set of addresses.
-pub static ADDRESS_SET: Branch = Branch {
-    name: "address-set",
-    keys: &[&NAME],
-    items: &[
+pub static ADDRESS_SET: Branch = Branch::list(
+    "address-set",
+    &[&NAME],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SET_ADDRESS),
         Item::Leaf(&HOST_NAME),
         Item::Leaf(&SET_URL),
         Item::Leaf(&REFRESH_INTERVAL),
     ],
-    since: ClusterVersion::V17,
-    help: "Addresses that firewall rules, assertions and other sets refer to by name.",
-};
+    "Addresses that firewall rules, assertions and other sets refer to by name.",
+)
+.since(ClusterVersion::V17);
 
 /// A member of a port-set.
 pub static SET_PORT: Leaf = setting(
@@ -101,13 +99,13 @@ pub static SET_PORT: Leaf = setting(
 .at_least_one();
 
 /// A named set of ports.
-pub static PORT_SET: Branch = Branch {
-    name: "port-set",
-    keys: &[&NAME],
-    items: &[Item::Leaf(&DESCRIPTION), Item::Leaf(&SET_PORT)],
-    since: ClusterVersion::V17,
-    help: "TCP or UDP ports that firewall rules, assertions and other sets refer to by name.",
-};
+pub static PORT_SET: Branch = Branch::list(
+    "port-set",
+    &[&NAME],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&SET_PORT)],
+    "TCP or UDP ports that firewall rules, assertions and other sets refer to by name.",
+)
+.since(ClusterVersion::V17);
 
 /// The tenant condition.
 pub static TENANT: Leaf = condition(
@@ -219,10 +217,10 @@ pub static RATE_LIMIT_PER: Leaf = Leaf::new(
 .since(ClusterVersion::V17);
 
 /// An ordered rule.
-pub static RULE: Branch = Branch {
-    name: "rule",
-    keys: &[&RULE_NUMBER],
-    items: &[
+pub static RULE: Branch = Branch::list(
+    "rule",
+    &[&RULE_NUMBER],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&RULE_ENABLED),
         Item::Leaf(&TENANT),
@@ -239,9 +237,9 @@ pub static RULE: Branch = Branch {
         Item::Leaf(&RATE_LIMIT),
         Item::Leaf(&RATE_LIMIT_PER),
     ],
-    since: ClusterVersion::V17,
-    help: "A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an omitted one matches everything.",
-};
+    "A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an omitted one matches everything.",
+)
+.since(ClusterVersion::V17);
 
 /// What an assertion requires.
 pub static REACHES: Leaf = Leaf::new(
@@ -253,10 +251,10 @@ pub static REACHES: Leaf = Leaf::new(
 .since(ClusterVersion::V17);
 
 /// A statement about the policy.
-pub static ASSERTION: Branch = Branch {
-    name: "assertion",
-    keys: &[&NAME],
-    items: &[
+pub static ASSERTION: Branch = Branch::list(
+    "assertion",
+    &[&NAME],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&TENANT),
         Item::Leaf(&INGRESS_INTERFACE),
@@ -269,15 +267,14 @@ pub static ASSERTION: Branch = Branch {
         Item::Leaf(&ICMP_TYPE),
         Item::Leaf(&REACHES),
     ],
-    since: ClusterVersion::V17,
-    help: "A statement about who reaches what. A commit that breaks it is refused.",
-};
+    "A statement about who reaches what. A commit that breaks it is refused.",
+)
+.since(ClusterVersion::V17);
 
 /// The ordered rules and the assertions.
-pub static FIREWALL: Branch = Branch {
-    name: "firewall",
-    keys: &[],
-    items: &[Item::Branch(&RULE), Item::Branch(&ASSERTION)],
-    since: ClusterVersion::V17,
-    help: "Ordered rules. The first match decides; without one, the access policy of the service does.",
-};
+pub static FIREWALL: Branch = Branch::container(
+    "firewall",
+    &[Item::Branch(&RULE), Item::Branch(&ASSERTION)],
+    "Ordered rules. The first match decides; without one, the access policy of the service does.",
+)
+.since(ClusterVersion::V17);

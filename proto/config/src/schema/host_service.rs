@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::{ACCESS_POLICY, TRANSPORT};
-use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf, dhcp};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf, dhcp};
 use crate::keyword::{Keyword, words};
 use crate::valid::HostServiceType;
 
@@ -27,24 +27,23 @@ pub static SERVICE_TYPE: Leaf = Leaf::new(
 
 /// Whether a host-service is offered.
 pub static HOST_SERVICE_ENABLED: Leaf =
-    Leaf::new("enabled", Kind::Flag, "Whether the service is offered.")
+    Leaf::flow("enabled", Kind::Flag, "Whether the service is offered.")
         .default("true")
-        .disturbs(ChangeImpact::Flow)
         .since(ClusterVersion::V16);
 
 /// A service on all addresses of a network-interface.
-pub static HOST_SERVICE: Branch = Branch {
-    name: "host-service",
-    keys: &[&SERVICE_TYPE],
-    items: &[
+pub static HOST_SERVICE: Branch = Branch::list(
+    "host-service",
+    &[&SERVICE_TYPE],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&HOST_SERVICE_ENABLED),
         Item::Branch(&TRANSPORT),
         Item::Branch(&ACCESS_POLICY),
     ],
-    since: ClusterVersion::V16,
-    help: "A service of the node's Linux on the interface's addresses; only an access-policy opens it.",
-};
+    "A service of the node's Linux on the interface's addresses; only an access-policy opens it.",
+)
+.since(ClusterVersion::V16);
 
 /// Key of a host-service on one address.
 pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::new(
@@ -55,10 +54,10 @@ pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::new(
 .since(ClusterVersion::V16);
 
 /// A service on one address.
-pub static ADDRESS_HOST_SERVICE: Branch = Branch {
-    name: "host-service",
-    keys: &[&ADDRESS_SERVICE_TYPE],
-    items: dhcp::with_options![
+pub static ADDRESS_HOST_SERVICE: Branch = Branch::list(
+    "host-service",
+    &[&ADDRESS_SERVICE_TYPE],
+    dhcp::with_options![
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&HOST_SERVICE_ENABLED),
         Item::Branch(&TRANSPORT),
@@ -68,6 +67,6 @@ pub static ADDRESS_HOST_SERVICE: Branch = Branch {
         Item::Branch(&dhcp::ADDRESS_POOL),
         Item::Branch(&dhcp::STATIC_ASSIGNMENT),
     ],
-    since: ClusterVersion::V16,
-    help: "A service on this address and its utility-ip-address; it takes precedence over those of the network-interface.",
-};
+    "A service on this address and its utility-ip-address; it takes precedence over those of the network-interface.",
+)
+.since(ClusterVersion::V16);

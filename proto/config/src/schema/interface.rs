@@ -10,34 +10,31 @@ use super::peer::{
     TOPOLOGY, VECTOR, WAYPOINT_PORTS,
 };
 use super::router_advertisement::{RA_OPTIONS, ROUTER_ADVERTISEMENT};
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 
 /// The type of a device-interface: `ethernet` or `host`.
-pub static DEVICE_TYPE: Leaf = Leaf::new(
+pub static DEVICE_TYPE: Leaf = Leaf::interface(
     "type",
     Kind::Choice(|| vec!["ethernet", "host"]),
     "An existing Ethernet device, or a link to the node's Linux that Tandem creates.",
 )
-.default("ethernet")
-.disturbs(ChangeImpact::Interface);
+.default("ethernet");
 
 /// The name of the port's Linux network device.
-pub static INTERFACE_NAME: Leaf = Leaf::new(
+pub static INTERFACE_NAME: Leaf = Leaf::interface(
     "interface-name",
     Kind::Device,
     "The Linux network device behind the port; it may differ between the nodes.",
 )
-.required()
-.disturbs(ChangeImpact::Interface);
+.required();
 
 /// Whether the port is used.
-pub static DEVICE_ENABLED: Leaf = Leaf::new(
+pub static DEVICE_ENABLED: Leaf = Leaf::interface(
     "enabled",
     Kind::Flag,
     "Whether the port is used. A disabled port stays closed to the node's Linux. Disable a shared port on both nodes.",
 )
-.default("true")
-.disturbs(ChangeImpact::Interface);
+.default("true");
 
 /// Whether the port carries sessions.
 pub static FORWARDING: Leaf = Leaf::new(
@@ -49,47 +46,42 @@ pub static FORWARDING: Leaf = Leaf::new(
 .disturbs(ChangeImpact::Restart);
 
 /// A virtual MAC address that replaces the standard VRRP one.
-pub static SHARED_PHYS_ADDRESS: Leaf = Leaf::new(
+pub static SHARED_PHYS_ADDRESS: Leaf = Leaf::interface(
     "shared-phys-address",
     Kind::Mac,
     "Virtual MAC in place of VRRP's own 00:00:5e:00:01:<vrid>; same on both nodes, unique otherwise.",
-)
-.disturbs(ChangeImpact::Interface);
+);
 
 /// Whether VRRP runs on the port.
-pub static VRRP_ENABLED: Leaf = Leaf::new(
+pub static VRRP_ENABLED: Leaf = Leaf::failover(
     "enabled",
     Kind::Flag,
     "Whether the port's addresses are virtual: owned by the active node only.",
 )
-.default("false")
-.disturbs(ChangeImpact::Failover);
+.default("false");
 
 /// The virtual router's identifier.
-pub static VRID: Leaf = Leaf::new(
+pub static VRID: Leaf = Leaf::failover(
     "vrid",
     Kind::number(1, 255),
     "Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the same one.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// The VLAN that carries the VRRP advertisements of a trunk.
-pub static VRRP_VLAN: Leaf = Leaf::new("vlan", Kind::number(0, 4_094),
-"The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.")
-.disturbs(ChangeImpact::Failover).since(ClusterVersion::V16);
+pub static VRRP_VLAN: Leaf = Leaf::failover("vlan", Kind::number(0, 4_094),
+"The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.").since(ClusterVersion::V16);
 
 /// The VRRP priority; the higher one wins.
-pub static PRIORITY: Leaf = Leaf::new(
+pub static PRIORITY: Leaf = Leaf::failover(
     "priority",
     Kind::number(1, 255),
     "Election weight, the higher one wins; same for all members of a group on one node. 255 makes a router of one node the \
      owner of its addresses, which takes them from any other as soon as it runs.",
 )
-.default("100")
-.disturbs(ChangeImpact::Failover);
+.default("100");
 
 /// Time between advertisements.
-pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new(
+pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::failover(
     "advertisement-interval",
     Kind::Number {
         min: 10,
@@ -99,83 +91,74 @@ pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new(
     "Time between two advertisements; a silent node is replaced after about three. Same on both nodes.",
 )
 .default("1000")
-.unit("ms")
-.disturbs(ChangeImpact::Failover);
+.unit("ms");
 
 /// Whether a node with a higher VRRP priority takes over from a healthy active node.
-pub static PREEMPT: Leaf = Leaf::new(
+pub static PREEMPT: Leaf = Leaf::failover(
     "preempt",
     Kind::Flag,
     "Whether a node of higher priority takes over from a healthy one. Same on both nodes.",
 )
-.default("false")
-.disturbs(ChangeImpact::Failover);
+.default("false");
 
 /// Whether neighbours learn the node's own MAC address.
-pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::new(
+pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::failover(
     "use-physical-address",
     Kind::Flag,
     "Answer with the port's own MAC, where a hypervisor lets no other pass; a takeover then needs every neighbour to \
      learn the new one. Same on both nodes.",
 )
-.default("false")
-.disturbs(ChangeImpact::Failover);
+.default("false");
 
 /// The longest interval between gratuitous ARP and unsolicited NA announcements.
-pub static MAX_GARP_INTERVAL: Leaf = Leaf::new(
+pub static MAX_GARP_INTERVAL: Leaf = Leaf::failover(
     "max-garp-interval",
     Kind::number(1, 86_400),
     "Longest time between two announcements of the addresses (gratuitous ARP, unsolicited NA) by the active node: they begin \
      with a burst and become rarer.",
 )
 .default("300")
-.unit("s")
-.disturbs(ChangeImpact::Failover);
+.unit("s");
 
 /// Whether the longer uptime decides between two active nodes of equal priority.
-pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::new(
+pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::failover(
     "use-uptime-tiebreaker",
     Kind::Flag,
     "When an HA link shows that both nodes are active and have the same priority, the one that has run for longer stays, and not the one \
      that took the role last. Same for all members of a group.",
 )
-.default("false")
-.disturbs(ChangeImpact::Failover);
+.default("false");
 
 /// Whether the active node accepts packets for the virtual addresses (`Accept_Mode` in RFC 9568).
-pub static ACCEPT_MODE: Leaf = Leaf::new(
+pub static ACCEPT_MODE: Leaf = Leaf::interface(
     "accept-mode",
     Kind::Flag,
     "Whether the active node answers what is sent to the virtual addresses themselves, such as pings. ARP, Neighbor Discovery \
      and sessions are not affected. Same on both nodes.",
 )
-.default("true")
-.disturbs(ChangeImpact::Interface);
+.default("true");
 
 /// Key of a unicast peer.
-pub static PEER_ADDRESS: Leaf = Leaf::new(
+pub static PEER_ADDRESS: Leaf = Leaf::failover(
     "ip-address",
     Kind::Address,
     "The other router's own address on this link; of the other node, its utility-ip-address.",
 )
-.required()
-.disturbs(ChangeImpact::Failover);
+.required();
 
 /// A router that receives VRRP advertisements by unicast.
-pub static UNICAST_PEER: Branch = Branch {
-    name: "unicast-peer",
-    keys: &[&PEER_ADDRESS],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "A router to which advertisements are sent directly, where the network carries no multicast. With one or more of an \
+pub static UNICAST_PEER: Branch = Branch::list(
+    "unicast-peer",
+    &[&PEER_ADDRESS],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A router to which advertisements are sent directly, where the network carries no multicast. With one or more of an \
            address family, none of that family goes to the multicast group.",
-};
+);
 
 /// The virtual router.
-pub static VRRP: Branch = Branch {
-    name: "vrrp",
-    keys: &[],
-    items: &[
+pub static VRRP: Branch = Branch::container(
+    "vrrp",
+    &[
         Item::Leaf(&VRRP_ENABLED),
         Item::Leaf(&VRID),
         Item::Leaf(&VRRP_VLAN),
@@ -188,125 +171,113 @@ pub static VRRP: Branch = Branch {
         Item::Leaf(&ACCEPT_MODE),
         Item::Branch(&UNICAST_PEER),
     ],
-    since: ClusterVersion::V13,
-    help: "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",
-};
+    "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",
+);
 
 /// Key of an `address` entry: the IP address.
-pub static IP_ADDRESS: Leaf = Leaf::new(
+pub static IP_ADDRESS: Leaf = Leaf::interface(
     "ip-address",
     Kind::Address,
     "The address that neighbours know; on a shared interface it moves with the active role.",
-)
-.disturbs(ChangeImpact::Interface);
+);
 
 /// The prefix length of the address's subnet.
-pub static PREFIX_LENGTH: Leaf = Leaf::new(
+pub static PREFIX_LENGTH: Leaf = Leaf::interface(
     "prefix-length",
     Kind::number(1, 128),
     "Length of the subnet's prefix: 1–32 for IPv4, 1–128 for IPv6.",
 )
 .required()
-.unit("bits")
-.disturbs(ChangeImpact::Interface);
+.unit("bits");
 
 /// The default gateway in the address's subnet.
-pub static GATEWAY: Leaf = Leaf::new(
+pub static GATEWAY: Leaf = Leaf::flow(
     "gateway",
     Kind::Address,
     "The neighbour for service-routes that leave here without a gateway-ip.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The node's own, non-virtual address on a shared interface.
-pub static UTILITY_IP_ADDRESS: Leaf = Leaf::new(
+pub static UTILITY_IP_ADDRESS: Leaf = Leaf::interface(
     "utility-ip-address",
     Kind::Address,
     "This node's own address in the subnet of a shared interface; the source of advertisements and probes. One interface of each redundancy-group needs one.",
-)
-.disturbs(ChangeImpact::Interface);
+);
 
 /// An address of a network-interface.
-pub static ADDRESS: Branch = Branch {
-    name: "address",
-    keys: &[&IP_ADDRESS],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static ADDRESS: Branch = Branch::list(
+    "address",
+    &[&IP_ADDRESS],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&PREFIX_LENGTH),
         Item::Leaf(&GATEWAY),
         Item::Leaf(&UTILITY_IP_ADDRESS),
         Item::Branch(&ADDRESS_HOST_SERVICE),
     ],
-    since: ClusterVersion::V13,
-    help: "An address with its subnet; a network-interface without dhcp v4 needs at least one.",
-};
+    "An address with its subnet; a network-interface without dhcp v4 needs at least one.",
+);
 
 /// The global interface ID (GIID), which is the same on both nodes for a shared interface.
-pub static GLOBAL_ID: Leaf = Leaf::new(
+pub static GLOBAL_ID: Leaf = Leaf::interface(
     "global-id",
     Kind::number(1, 65_535),
     "Number of the interface (GIID): same on both halves of a shared one, unique otherwise. By default derived from the device-interface's name and the VLAN.",
-)
-.disturbs(ChangeImpact::Interface);
+);
 
 /// The type of a network-interface; only `external` is supported.
-pub static NETWORK_TYPE: Leaf = Leaf::new(
+pub static NETWORK_TYPE: Leaf = Leaf::interface(
     "type",
     Kind::Only("external"),
     "What the interface is for; links between the nodes are set in node.toml.",
 )
-.default("external")
-.disturbs(ChangeImpact::Interface);
+.default("external");
 
 /// The 802.1Q VLAN ID of a network-interface; 0 means untagged.
-pub static VLAN: Leaf = Leaf::new(
+pub static VLAN: Leaf = Leaf::interface(
     "vlan",
     Kind::number(0, 4_094),
     "IEEE 802.1Q VLAN tag; 0 is untagged.",
 )
-.default("0")
-.disturbs(ChangeImpact::Interface);
+.default("0");
 
 /// The IP MTU of a network-interface.
-pub static MTU: Leaf = Leaf::new(
+pub static MTU: Leaf = Leaf::interface(
     "mtu",
     Kind::number(1_280, 9_216),
     "Largest IP packet sent without fragmentation.",
 )
 .default("1500")
-.unit("bytes")
-.disturbs(ChangeImpact::Interface);
+.unit("bytes");
 
 /// The limit for the TCP MSS option.
-pub static ENFORCED_MSS: Leaf = Leaf::new(
+pub static ENFORCED_MSS: Leaf = Leaf::flow(
     "enforced-mss",
     Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
     "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",
-).default("disabled").unit("bytes").disturbs(ChangeImpact::Flow).since(ClusterVersion::V16);
+).default("disabled").unit("bytes").since(ClusterVersion::V16);
 
 /// The tenant of traffic received on a network-interface.
-pub static INTERFACE_TENANT: Leaf = Leaf::new(
+pub static INTERFACE_TENANT: Leaf = Leaf::flow(
     "tenant",
     Kind::Reference("tenant"),
     "The tenant of traffic that arrives here; by default the global tenant.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Whether source NAT applies to sessions that leave through the interface.
-pub static SOURCE_NAT: Leaf = Leaf::new(
+pub static SOURCE_NAT: Leaf = Leaf::flow(
     "source-nat",
     Kind::Flag,
     "Whether sessions that leave here get this interface's address as their source.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// A named network segment that the interface belongs to, used for tenant membership and adjacencies.
-pub static NEIGHBORHOOD: Branch = Branch {
-    name: "neighborhood",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static NEIGHBORHOOD: Branch = Branch::list(
+    "neighborhood",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&TOPOLOGY),
         Item::Leaf(&EXTERNAL_NAT_ADDRESS),
         Item::Leaf(&VECTOR),
@@ -316,17 +287,16 @@ pub static NEIGHBORHOOD: Branch = Branch {
         Item::Branch(&WAYPOINT_PORTS),
         Item::Branch(&PATH_BFD),
     ],
-    since: ClusterVersion::V13,
-    help: "A part of the network in which the interface is. Tenants name it for their members; interfaces in it that have an \
+    "A part of the network in which the interface is. Tenants name it for their members; interfaces in it that have an \
            inter-router-security get adjacencies to each other.",
-};
+);
 
 /// A logical interface.
-pub static NETWORK_INTERFACE: Branch = Branch {
-    name: "network-interface",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static NETWORK_INTERFACE: Branch = Branch::list(
+    "network-interface",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&GLOBAL_ID),
         Item::Leaf(&NETWORK_TYPE),
         Item::Leaf(&VLAN),
@@ -347,16 +317,15 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Branch(&ADJACENCY),
         Item::Branch(&ADDRESS),
     ],
-    since: ClusterVersion::V13,
-    help: "A logical interface on the port; both halves of a shared one are configured identically.",
-};
+    "A logical interface on the port; both halves of a shared one are configured identically.",
+);
 
 /// A network port of a node.
-pub static DEVICE_INTERFACE: Branch = Branch {
-    name: "device-interface",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static DEVICE_INTERFACE: Branch = Branch::list(
+    "device-interface",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&DEVICE_TYPE),
         Item::Leaf(&INTERFACE_NAME),
         Item::Leaf(&DEVICE_ENABLED),
@@ -365,6 +334,5 @@ pub static DEVICE_INTERFACE: Branch = Branch {
         Item::Branch(&VRRP),
         Item::Branch(&NETWORK_INTERFACE),
     ],
-    since: ClusterVersion::V13,
-    help: "A port of the node.",
-};
+    "A port of the node.",
+);

@@ -125,10 +125,8 @@ impl Kind {
             Self::NumberOr { words, .. } if words.contains(&text) => Ok(()),
             Self::NumberOr { min, max, words } => {
                 check_number(text, min, max, 1).map_err(|fault| {
-                    InvalidValue::new(
-                        fault.reason,
-                        format!("{}, or {}", fault.next_step, words.join(" or ")),
-                    )
+                    let next_step = format!("{}, or {}", fault.next_step, words.join(" or "));
+                    InvalidValue::new(fault.reason, next_step)
                 })
             }
             Self::Choice(words) => check_choice(text, &words()),
@@ -238,29 +236,19 @@ fn check_password(text: &str) -> Result<(), InvalidValue> {
 
 fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), InvalidValue> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let range = || {
-        if step == 1 {
-            format!("type a number from {min} to {max}")
-        } else {
-            format!("type a multiple of {step} from {min} to {max}")
-        }
+    let reason = match text.parse::<u64>() {
+        _ if !digits => "it is not a whole number".to_owned(),
+        Ok(number) if number < min || number > max => format!("it is outside {min}–{max}"),
+        Ok(number) if number % step != 0 => format!("it is not a multiple of {step}"),
+        Ok(_) => return Ok(()),
+        Err(_) => format!("it is outside {min}–{max}"),
     };
-    match text.parse::<u64>() {
-        _ if !digits => Err(InvalidValue::new("it is not a whole number", range())),
-        Ok(number) if number < min || number > max => Err(InvalidValue::new(
-            format!("it is outside {min}–{max}"),
-            range(),
-        )),
-        Ok(number) if number % step != 0 => Err(InvalidValue::new(
-            format!("it is not a multiple of {step}"),
-            range(),
-        )),
-        Ok(_) => Ok(()),
-        Err(_) => Err(InvalidValue::new(
-            format!("it is outside {min}–{max}"),
-            range(),
-        )),
-    }
+    let next_step = if step == 1 {
+        format!("type a number from {min} to {max}")
+    } else {
+        format!("type a multiple of {step} from {min} to {max}")
+    };
+    Err(InvalidValue::new(reason, next_step))
 }
 
 fn check_choice(text: &str, words: &[&str]) -> Result<(), InvalidValue> {
@@ -279,10 +267,8 @@ fn check_name(text: &str, extra: &str) -> Result<(), InvalidValue> {
     let good = |c: char| c.is_ascii_alphanumeric() || extra.contains(c);
     let next_step = "type 1 to 63 letters, digits, '_' or '-'";
     if text.is_empty() || text.len() > 63 {
-        return Err(InvalidValue::new(
-            "a name has 1 to 63 characters",
-            next_step,
-        ));
+        let reason = "a name has 1 to 63 characters";
+        return Err(InvalidValue::new(reason, next_step));
     }
     if let Some(bad) = text.chars().find(|c| !good(*c)) {
         let reason = format!("{bad:?} is not allowed in a name");
@@ -299,12 +285,9 @@ fn check_name(text: &str, extra: &str) -> Result<(), InvalidValue> {
 
 fn check_device(text: &str) -> Result<(), InvalidValue> {
     // The kernel's own rule (IFNAMSIZ leaves 15 bytes; no slash, no white space, not a dot or two).
-    let good = (1..=15).contains(&text.len())
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_graphic() && byte != b'/' && byte != b':')
-        && text != "."
-        && text != "..";
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/' && byte != b':';
+    let good =
+        (1..=15).contains(&text.len()) && text.bytes().all(is_plain) && text != "." && text != "..";
     if good {
         Ok(())
     } else {
@@ -343,15 +326,13 @@ fn check_address(text: &str) -> Result<(), InvalidValue> {
 
 fn check_mac(text: &str) -> Result<(), InvalidValue> {
     let next_step = "type one such as 02:00:00:00:00:0a";
-    match text.parse::<MacAddr>() {
-        Ok(mac) if mac.is_group() => Err(InvalidValue::new("it is a group address", next_step)),
-        Ok(MacAddr::ZERO) => Err(InvalidValue::new(
-            "it is not a valid station address",
-            next_step,
-        )),
-        Ok(_) => Ok(()),
-        Err(_) => Err(InvalidValue::new("it is not a MAC address", next_step)),
-    }
+    let reason = match text.parse::<MacAddr>() {
+        Ok(mac) if mac.is_group() => "it is a group address",
+        Ok(MacAddr::ZERO) => "it is not a valid station address",
+        Ok(_) => return Ok(()),
+        Err(_) => "it is not a MAC address",
+    };
+    Err(InvalidValue::new(reason, next_step))
 }
 
 fn check_source(text: &str) -> Result<(), InvalidValue> {

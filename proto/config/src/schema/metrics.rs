@@ -1,6 +1,5 @@
 //! Schema of metrics profiles and retention.
 
-use types::ClusterVersion;
 use types::retention::Tier;
 
 use super::api::API;
@@ -24,13 +23,12 @@ pub static DESCRIPTION: Leaf = Leaf::new(
 );
 
 /// A metric of a profile.
-pub static METRIC: Branch = Branch {
-    name: "metric",
-    keys: &[&METRIC_ID],
-    items: &[Item::Leaf(&DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "A metric of the profile.",
-};
+pub static METRIC: Branch = Branch::list(
+    "metric",
+    &[&METRIC_ID],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A metric of the profile.",
+);
 
 /// Key of a `filter` entry: a label name.
 pub static PARAMETER: Leaf = Leaf::new(
@@ -48,26 +46,24 @@ pub static FILTER_VALUE: Leaf = Leaf::new(
 .at_least_one();
 
 /// Limits a metrics profile to the series with certain label values.
-pub static FILTER: Branch = Branch {
-    name: "filter",
-    keys: &[&PARAMETER],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&FILTER_VALUE)],
-    since: ClusterVersion::V13,
-    help: "Only series with one of these values; without any filter, all series.",
-};
+pub static FILTER: Branch = Branch::list(
+    "filter",
+    &[&PARAMETER],
+    &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&FILTER_VALUE)],
+    "Only series with one of these values; without any filter, all series.",
+);
 
 /// A named set of metrics that can be retained for longer.
-pub static METRICS_PROFILE: Branch = Branch {
-    name: "metrics-profile",
-    keys: &[&NAME],
-    items: &[
+pub static METRICS_PROFILE: Branch = Branch::list(
+    "metrics-profile",
+    &[&NAME],
+    &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Branch(&METRIC),
         Item::Branch(&FILTER),
     ],
-    since: ClusterVersion::V13,
-    help: "Metrics that routers may keep for longer than the others.",
-};
+    "Metrics that routers may keep for longer than the others.",
+);
 
 /// Key of a router's `profile` entry: the name of a metrics-profile.
 pub static PROFILE_NAME: Leaf = Leaf::new(
@@ -80,16 +76,15 @@ pub static PROFILE_NAME: Leaf = Leaf::new(
 pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(words::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
 
 /// Applies a metrics-profile to a router.
-pub static PROFILE: Branch = Branch {
-    name: "profile",
-    keys: &[&PROFILE_NAME],
-    items: &[
+pub static PROFILE: Branch = Branch::list(
+    "profile",
+    &[&PROFILE_NAME],
+    &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&PROFILE_RETENTION),
     ],
-    since: ClusterVersion::V13,
-    help: "A metrics-profile that this router keeps.",
-};
+    "A metrics-profile that this router keeps.",
+);
 
 /// Whether a retention tier is enabled.
 pub static ENABLED: Leaf = Leaf::new(
@@ -116,17 +111,15 @@ pub static SHORT_DURATION: Leaf = Leaf::new(
 .default("1h");
 
 /// The short retention tier, which stores the raw samples of all metrics.
-pub static SHORT: Branch = Branch {
-    name: "short",
-    keys: &[],
-    items: &[
+pub static SHORT: Branch = Branch::container(
+    "short",
+    &[
         Item::Leaf(&ENABLED),
         Item::Leaf(&SHORT_INTERVAL),
         Item::Leaf(&SHORT_DURATION),
     ],
-    since: ClusterVersion::V13,
-    help: "The samples themselves, of all metrics.",
-};
+    "The samples themselves, of all metrics.",
+);
 
 /// The aggregation interval of the intermediate retention tier.
 pub static INTERMEDIATE_INTERVAL: Leaf = Leaf::new(
@@ -145,17 +138,15 @@ pub static INTERMEDIATE_DURATION: Leaf = Leaf::new(
 .default("1d");
 
 /// The intermediate retention tier, aggregated from the short one.
-pub static INTERMEDIATE: Branch = Branch {
-    name: "intermediate",
-    keys: &[],
-    items: &[
+pub static INTERMEDIATE: Branch = Branch::container(
+    "intermediate",
+    &[
         Item::Leaf(&ENABLED),
         Item::Leaf(&INTERMEDIATE_INTERVAL),
         Item::Leaf(&INTERMEDIATE_DURATION),
     ],
-    since: ClusterVersion::V13,
-    help: "Minimum, maximum, sum, count and last value, made from the short tier.",
-};
+    "Minimum, maximum, sum, count and last value, made from the short tier.",
+);
 
 /// The aggregation interval of the long retention tier.
 pub static LONG_INTERVAL: Leaf = Leaf::new(
@@ -174,17 +165,15 @@ pub static LONG_DURATION: Leaf = Leaf::new(
 .default("180d");
 
 /// The long retention tier, aggregated from the intermediate one.
-pub static LONG: Branch = Branch {
-    name: "long",
-    keys: &[],
-    items: &[
+pub static LONG: Branch = Branch::container(
+    "long",
+    &[
         Item::Leaf(&ENABLED),
         Item::Leaf(&LONG_INTERVAL),
         Item::Leaf(&LONG_DURATION),
     ],
-    since: ClusterVersion::V13,
-    help: "The same aggregates, computed from the intermediate tier.",
-};
+    "The same aggregates, computed from the intermediate tier.",
+);
 
 /// Each tier with its branch, its interval and its duration.
 pub static TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
@@ -199,36 +188,30 @@ pub static TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
 ];
 
 /// The `retention` container, which holds the three metric retention tiers.
-pub static RETENTION: Branch = Branch {
-    name: "retention",
-    keys: &[],
-    items: &[
+pub static RETENTION: Branch = Branch::container(
+    "retention",
+    &[
         Item::Branch(&SHORT),
         Item::Branch(&INTERMEDIATE),
         Item::Branch(&LONG),
     ],
-    since: ClusterVersion::V13,
-    help: "How finely and for how long metrics are kept, on both nodes.",
-};
+    "How finely and for how long metrics are kept, on both nodes.",
+);
 
 /// A router's metric history settings.
-pub static METRICS: Branch = Branch {
-    name: "metrics",
-    keys: &[],
-    items: &[Item::Branch(&PROFILE), Item::Branch(&RETENTION)],
-    since: ClusterVersion::V13,
-    help: "The history of metrics.",
-};
+pub static METRICS: Branch = Branch::container(
+    "metrics",
+    &[Item::Branch(&PROFILE), Item::Branch(&RETENTION)],
+    "The history of metrics.",
+);
 
 /// A router's monitoring and management settings.
-pub static SYSTEM: Branch = Branch {
-    name: "system",
-    keys: &[],
-    items: &[
+pub static SYSTEM: Branch = Branch::container(
+    "system",
+    &[
         Item::Branch(&METRICS),
         Item::Branch(&API),
         Item::Branch(&OPENTELEMETRY),
     ],
-    since: ClusterVersion::V13,
-    help: "Monitoring and management settings of the router.",
-};
+    "Monitoring and management settings of the router.",
+);

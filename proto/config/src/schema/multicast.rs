@@ -5,22 +5,20 @@ use types::ClusterVersion;
 use super::authority::{PERMISSION, SOURCE};
 use super::router::HOP_INTERFACE;
 use super::routing::HOP_INTERFACE_NODE;
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
 const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help)
-        .disturbs(ChangeImpact::Flow)
-        .since(ClusterVersion::V16)
+    Leaf::flow(name, kind, help).since(ClusterVersion::V16)
 }
 
 /// An access rule for senders to a service's multicast groups.
-pub static SENDER_POLICY: Branch = Branch {
-    name: "multicast-sender-policy",
-    keys: &[&SOURCE],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&PERMISSION)],
-    since: ClusterVersion::V16,
-    help: "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
-};
+pub static SENDER_POLICY: Branch = Branch::list(
+    "multicast-sender-policy",
+    &[&SOURCE],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PERMISSION)],
+    "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
+)
+.since(ClusterVersion::V16);
 
 /// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
 pub static IGMP_VERSION: Leaf = leaf(
@@ -56,50 +54,48 @@ pub static QUERY_INTERVAL: Leaf = leaf(
 .unit("s");
 
 /// An interface with IGMP.
-pub static IGMP_INTERFACE: Branch = Branch {
-    name: "interface",
-    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static IGMP_INTERFACE: Branch = Branch::list(
+    "interface",
+    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&IGMP_VERSION),
         Item::Leaf(&UPSTREAM),
         Item::Leaf(&QUERY_INTERVAL),
     ],
-    since: ClusterVersion::V16,
-    help: "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
-};
+    "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
+)
+.since(ClusterVersion::V16);
 
 /// The `igmp` container: the IPv4 multicast querier and proxy.
-pub static IGMP: Branch = Branch {
-    name: "igmp",
-    keys: &[],
-    items: &[Item::Branch(&IGMP_INTERFACE)],
-    since: ClusterVersion::V16,
-    help: "The querier and proxy for IPv4 multicast.",
-};
+pub static IGMP: Branch = Branch::container(
+    "igmp",
+    &[Item::Branch(&IGMP_INTERFACE)],
+    "The querier and proxy for IPv4 multicast.",
+)
+.since(ClusterVersion::V16);
 
 /// An interface with MLD.
-pub static MLD_INTERFACE: Branch = Branch {
-    name: "interface",
-    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static MLD_INTERFACE: Branch = Branch::list(
+    "interface",
+    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MLD_VERSION),
         Item::Leaf(&UPSTREAM),
         Item::Leaf(&QUERY_INTERVAL),
     ],
-    since: ClusterVersion::V16,
-    help: "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
-};
+    "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
+)
+.since(ClusterVersion::V16);
 
 /// The `mld` container: the IPv6 multicast querier and proxy.
-pub static MLD: Branch = Branch {
-    name: "mld",
-    keys: &[],
-    items: &[Item::Branch(&MLD_INTERFACE)],
-    since: ClusterVersion::V16,
-    help: "The querier and proxy for IPv6 multicast.",
-};
+pub static MLD: Branch = Branch::container(
+    "mld",
+    &[Item::Branch(&MLD_INTERFACE)],
+    "The querier and proxy for IPv6 multicast.",
+)
+.since(ClusterVersion::V16);
 
 /// Whether the interface routes multicast without exchanging PIM messages.
 pub static PASSIVE: Leaf = leaf(
@@ -127,18 +123,18 @@ pub static DR_PRIORITY: Leaf = leaf(
 .default("1");
 
 /// An interface with PIM.
-pub static PIM_INTERFACE: Branch = Branch {
-    name: "interface",
-    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static PIM_INTERFACE: Branch = Branch::list(
+    "interface",
+    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&PASSIVE),
         Item::Leaf(&HELLO_INTERVAL),
         Item::Leaf(&DR_PRIORITY),
     ],
-    since: ClusterVersion::V16,
-    help: "A network-interface that PIM routes on; of a shared one, name either half.",
-};
+    "A network-interface that PIM routes on; of a shared one, name either half.",
+)
+.since(ClusterVersion::V16);
 
 /// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
 pub static GROUP_RANGE: Leaf = leaf("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
@@ -152,22 +148,22 @@ pub static RP_ADDRESS: Leaf = leaf(
 .required();
 
 /// A static rendezvous point.
-pub static RP: Branch = Branch {
-    name: "rp",
-    keys: &[&GROUP_RANGE],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
-    since: ClusterVersion::V16,
-    help: "The rendezvous point of a range of groups; the longest prefix decides.",
-};
+pub static RP: Branch = Branch::list(
+    "rp",
+    &[&GROUP_RANGE],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
+    "The rendezvous point of a range of groups; the longest prefix decides.",
+)
+.since(ClusterVersion::V16);
 
 /// An additional range of source-specific multicast groups.
-pub static SSM_RANGE: Branch = Branch {
-    name: "ssm-range",
-    keys: &[&GROUP_RANGE],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V16,
-    help: "Groups that are source-specific, besides 232.0.0.0/8.",
-};
+pub static SSM_RANGE: Branch = Branch::list(
+    "ssm-range",
+    &[&GROUP_RANGE],
+    &[Item::Leaf(&DESCRIPTION)],
+    "Groups that are source-specific, besides 232.0.0.0/8.",
+)
+.since(ClusterVersion::V16);
 
 /// How long stale multicast routes are kept after a takeover or a restart of pimd.
 pub static RESTART_TIME: Leaf = leaf(
@@ -179,15 +175,14 @@ pub static RESTART_TIME: Leaf = leaf(
 .unit("s");
 
 /// The `pim` container: PIM-SM and SSM for IPv4.
-pub static PIM: Branch = Branch {
-    name: "pim",
-    keys: &[],
-    items: &[
+pub static PIM: Branch = Branch::container(
+    "pim",
+    &[
         Item::Leaf(&RESTART_TIME),
         Item::Branch(&PIM_INTERFACE),
         Item::Branch(&RP),
         Item::Branch(&SSM_RANGE),
     ],
-    since: ClusterVersion::V16,
-    help: "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",
-};
+    "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",
+)
+.since(ClusterVersion::V16);

@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::interface::DEVICE_INTERFACE;
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{ProcessorMode, words};
 
 /// The node's role; only `combo` (control and forwarding) is supported.
@@ -40,18 +40,18 @@ pub static SESSION_PROCESSOR_COUNT: Leaf = Leaf::new(
 );
 
 /// The node whose shared interfaces this node copies.
-pub static MIRROR: Leaf = Leaf::new(
+pub static MIRROR: Leaf = Leaf::interface(
     "mirror",
     Kind::Reference("node"),
     "Copies the other node's shared device-interfaces and session processor settings, except utility-ip-address, priority and unicast-peer. This node's own settings override the copy.",
-).disturbs(ChangeImpact::Interface).since(ClusterVersion::V16);
+).since(ClusterVersion::V16);
 
 /// One machine of a router.
-pub static NODE: Branch = Branch {
-    name: "node",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static NODE: Branch = Branch::list(
+    "node",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MIRROR),
         Item::Leaf(&ROLE),
         Item::Leaf(&SESSION_SETUP_SCALING),
@@ -60,6 +60,5 @@ pub static NODE: Branch = Branch {
         Item::Leaf(&super::api::API_ADDRESS),
         Item::Branch(&DEVICE_INTERFACE),
     ],
-    since: ClusterVersion::V13,
-    help: "One machine of the router; its node.toml has the same name.",
-};
+    "One machine of the router; its node.toml has the same name.",
+);

@@ -4,166 +4,151 @@ use types::ClusterVersion;
 
 use super::router::HOP_INTERFACE;
 use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{OspfAuthenticationType, words};
 use crate::valid::{NetworkType, OspfVersion, RestartMode};
 
 /// Key of an `ospf` instance: the OSPF version.
-pub static VERSION: Leaf = Leaf::new(
+pub static VERSION: Leaf = Leaf::flow(
     "version",
     Kind::Choice(words::<OspfVersion>),
     "For IPv4 (ospfv2) or for IPv6 (ospfv3).",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Whether OSPF always originates a default route.
-pub static ADVERTISE_DEFAULT: Leaf = Leaf::new(
+pub static ADVERTISE_DEFAULT: Leaf = Leaf::flow(
     "advertise-default",
     Kind::Flag,
     "Announce a default route, whether this router has one or not.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// Key of an `area` entry: the area ID.
-pub static AREA_ID: Leaf = Leaf::new(
+pub static AREA_ID: Leaf = Leaf::flow(
     "id",
     Kind::Address,
     "The area, written as an IPv4 address; the backbone is 0.0.0.0.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The OSPF output cost of an interface (RFC 2328 §9).
-pub static COST: Leaf = Leaf::new(
+pub static COST: Leaf = Leaf::flow(
     "cost",
     Kind::number(1, 65_535),
     "The interface's output cost.",
 )
-.default("10")
-.disturbs(ChangeImpact::Flow);
+.default("10");
 
 /// The interval between OSPF hellos (RFC 2328 §9).
-pub static HELLO_INTERVAL: Leaf = Leaf::new(
+pub static HELLO_INTERVAL: Leaf = Leaf::flow(
     "hello-interval",
     Kind::number(1, 65_535),
     "Time between two hellos; the same for all routers on the link.",
 )
 .default("10")
-.unit("s")
-.disturbs(ChangeImpact::Flow);
+.unit("s");
 
 /// The time without a hello after which an OSPF neighbour is down (RFC 2328 §9).
-pub static DEAD_INTERVAL: Leaf = Leaf::new(
+pub static DEAD_INTERVAL: Leaf = Leaf::flow(
     "dead-interval",
     Kind::number(2, 65_535),
     "A neighbor is declared down after this time without a hello; the same for all routers on the link.",
 )
 .default("40")
-.unit("s")
-.disturbs(ChangeImpact::Flow);
+.unit("s");
 
 /// The priority in the OSPF designated router election (RFC 2328 §9).
-pub static PRIORITY: Leaf = Leaf::new(
+pub static PRIORITY: Leaf = Leaf::flow(
     "priority",
     Kind::number(0, 255),
     "Priority in the designated router election; 0 makes this router ineligible.",
 )
-.default("1")
-.disturbs(ChangeImpact::Flow);
+.default("1");
 
 /// The OSPF network type: broadcast or point-to-point (RFC 2328 §1.2).
-pub static NETWORK_TYPE: Leaf = Leaf::new(
+pub static NETWORK_TYPE: Leaf = Leaf::flow(
     "network-type",
     Kind::Choice(words::<NetworkType>),
     "Whether there may be several other routers on the link, or one.",
 )
-.default("broadcast")
-.disturbs(ChangeImpact::Flow);
+.default("broadcast");
 
 /// Whether OSPF announces the interface's subnets without forming adjacencies.
-pub static PASSIVE: Leaf = Leaf::new(
+pub static PASSIVE: Leaf = Leaf::flow(
     "passive",
     Kind::Flag,
     "Announce its subnets without forming adjacencies.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// The OSPFv2 authentication type (RFC 2328 appendix D).
-pub static AUTHENTICATION_TYPE: Leaf = Leaf::new("authentication-type", Kind::Choice(words::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static AUTHENTICATION_TYPE: Leaf = Leaf::flow("authentication-type", Kind::Choice(words::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16);
 
 /// The password for OSPF simple authentication (RFC 2328 §D.2).
-pub static PASSWORD: Leaf = Leaf::new(
+pub static PASSWORD: Leaf = Leaf::flow(
     "auth-password",
     Kind::Password,
     "The password of simple authentication, up to 8 characters.",
 )
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// The ID of an OSPF MD5 key (RFC 2328 §D.3).
-pub static KEY_ID: Leaf = Leaf::new(
+pub static KEY_ID: Leaf = Leaf::flow(
     "id",
     Kind::number(1, 255),
     "The key ID; the same on all routers on the link.",
 )
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// The secret of an OSPF MD5 key (RFC 2328 §D.3).
 pub static KEY_VALUE: Leaf =
-    Leaf::new("secret", Kind::Password, "The secret, up to 16 characters.")
+    Leaf::flow("secret", Kind::Password, "The secret, up to 16 characters.")
         .required()
-        .since(ClusterVersion::V16)
-        .disturbs(ChangeImpact::Flow);
+        .since(ClusterVersion::V16);
 
 /// An MD5 key.
-pub static MESSAGE_DIGEST_KEY: Branch = Branch {
-    name: "message-digest-key",
-    keys: &[&KEY_ID],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&KEY_VALUE)],
-    since: ClusterVersion::V16,
-    help: "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
-};
+pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
+    "message-digest-key",
+    &[&KEY_ID],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&KEY_VALUE)],
+    "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
+)
+.since(ClusterVersion::V16);
 
 /// The OSPF graceful restart mode (RFC 3623 §B).
-pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static RESTART_MODE: Leaf = Leaf::flow("mode", Kind::Choice(words::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16);
 
 /// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
-pub static RESTART_TIME: Leaf = Leaf::new(
+pub static RESTART_TIME: Leaf = Leaf::flow(
     "restart-time",
     Kind::number(10, 1_800),
     "The grace period that neighbors are asked for.",
 )
 .default("100")
 .unit("s")
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// Graceful restart.
-pub static GRACEFUL_RESTART: Branch = Branch {
-    name: "graceful-restart",
-    keys: &[],
-    items: &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
-    since: ClusterVersion::V16,
-    help: "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
-};
+pub static GRACEFUL_RESTART: Branch = Branch::container(
+    "graceful-restart",
+    &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
+    "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
+)
+.since(ClusterVersion::V16);
 
 /// The policy that selects which OSPF routes are installed in the FIB.
-pub static INBOUND_POLICY: Leaf = Leaf::new(
+pub static INBOUND_POLICY: Leaf = Leaf::flow(
     "inbound-policy",
     Kind::Reference("policy"),
     "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
 )
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// An interface in an OSPF area.
-pub static INTERFACE: Branch = Branch {
-    name: "interface",
-    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static INTERFACE: Branch = Branch::list(
+    "interface",
+    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&COST),
         Item::Leaf(&HELLO_INTERVAL),
         Item::Leaf(&DEAD_INTERVAL),
@@ -174,31 +159,28 @@ pub static INTERFACE: Branch = Branch {
         Item::Leaf(&PASSWORD),
         Item::Branch(&MESSAGE_DIGEST_KEY),
     ],
-    since: ClusterVersion::V13,
-    help: "A network-interface in the area; of a shared one, name either half.",
-};
+    "A network-interface in the area; of a shared one, name either half.",
+);
 
 /// An OSPF area.
-pub static AREA: Branch = Branch {
-    name: "area",
-    keys: &[&AREA_ID],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&INTERFACE)],
-    since: ClusterVersion::V13,
-    help: "An OSPF area.",
-};
+pub static AREA: Branch = Branch::list(
+    "area",
+    &[&AREA_ID],
+    &[Item::Leaf(&DESCRIPTION), Item::Branch(&INTERFACE)],
+    "An OSPF area.",
+);
 
 /// An OSPFv2 or OSPFv3 instance.
-pub static OSPF: Branch = Branch {
-    name: "ospf",
-    keys: &[&VERSION],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static OSPF: Branch = Branch::list(
+    "ospf",
+    &[&VERSION],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&ADVERTISE_DEFAULT),
         Item::Leaf(&INBOUND_POLICY),
         Item::Branch(&GRACEFUL_RESTART),
         Item::Branch(&REDISTRIBUTE),
         Item::Branch(&AREA),
     ],
-    since: ClusterVersion::V13,
-    help: "Open Shortest Path First (RFC 2328, RFC 5340).",
-};
+    "Open Shortest Path First (RFC 2328, RFC 5340).",
+);

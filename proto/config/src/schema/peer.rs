@@ -3,27 +3,25 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{HmacMode, RecoveryMode, Topology, words};
 use crate::valid::Resiliency;
 
 /// Whether SVR metadata is encrypted.
-pub static ENCRYPT: Leaf = Leaf::new(
+pub static ENCRYPT: Leaf = Leaf::flow(
     "encrypt",
     Kind::Flag,
     "Whether metadata is encrypted (AES-256-CBC); same at both ends. The payload of a service that names this policy always is.",
 )
-.default("true")
-.disturbs(ChangeImpact::Flow);
+.default("true");
 
 /// Whether the HMAC of SVR metadata includes the time, and so expires.
-pub static HMAC_MODE: Leaf = Leaf::new(
+pub static HMAC_MODE: Leaf = Leaf::flow(
     "hmac-mode",
     Kind::Choice(words::<HmacMode>),
     "Whether a signature covers the time of day (time-based: clocks must agree within two seconds) or not (regular); same at both ends.",
 )
-.default("time-based")
-.disturbs(ChangeImpact::Flow);
+.default("time-based");
 
 /// The ID of the key with which this router signs.
 pub static SEND_KEY: Leaf = Leaf::new(
@@ -48,32 +46,30 @@ pub static SECRET: Leaf = Leaf::new(
 .required();
 
 /// A pre-shared key. A policy can have several, for key rotation.
-pub static KEY: Branch = Branch {
-    name: "key",
-    keys: &[&KEY_ID],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&SECRET)],
-    since: ClusterVersion::V13,
-    help: "A pre-shared key. To rotate it without loss: add the new key everywhere, make it the send-key everywhere, then remove the old one.",
-};
+pub static KEY: Branch = Branch::list(
+    "key",
+    &[&KEY_ID],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&SECRET)],
+    "A pre-shared key. To rotate it without loss: add the new key everywhere, make it the send-key everywhere, then remove the old one.",
+);
 
 /// A security policy: the keys and cryptographic settings shared by peer routers.
-pub static SECURITY: Branch = Branch {
-    name: "security",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static SECURITY: Branch = Branch::list(
+    "security",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&ENCRYPT),
         Item::Leaf(&HMAC_MODE),
         Item::Leaf(&SEND_KEY),
         Item::Branch(&KEY),
     ],
-    since: ClusterVersion::V13,
-    help: "Keys for the metadata between peers (HMAC-SHA-256-128), and for the payload of services.",
-};
+    "Keys for the metadata between peers (HMAC-SHA-256-128), and for the payload of services.",
+);
 
 /// Payload encryption of a service.
-pub static SERVICE_SECURITY: Leaf = Leaf::new("security", Kind::Reference("security"),
-"Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static SERVICE_SECURITY: Leaf = Leaf::flow("security", Kind::Reference("security"),
+"Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16);
 
 /// The interval of session keepalives.
 pub static NAT_KEEPALIVE: Leaf = Leaf::new("nat-keepalive-interval", Kind::number(0, 3_600),
@@ -98,143 +94,127 @@ pub static INACTIVITY_TIMEOUT: Leaf = Leaf::new(
 .unit("s");
 
 /// How a router recovers lost sessions from its peers.
-pub static SESSION_RECOVERY: Branch = Branch {
-    name: "session-recovery-detection",
-    keys: &[],
-    items: &[Item::Leaf(&RECOVERY_MODE), Item::Leaf(&INACTIVITY_TIMEOUT)],
-    since: ClusterVersion::V13,
-    help: "How a router that has lost sessions gets them back from its peers; same on all of them.",
-};
+pub static SESSION_RECOVERY: Branch = Branch::container(
+    "session-recovery-detection",
+    &[Item::Leaf(&RECOVERY_MODE), Item::Leaf(&INACTIVITY_TIMEOUT)],
+    "How a router that has lost sessions gets them back from its peers; same on all of them.",
+);
 
 /// When sessions move to another peer path.
-pub static SESSION_RESILIENCY: Leaf = Leaf::new(
+pub static SESSION_RESILIENCY: Leaf = Leaf::flow(
     "session-resiliency",
     Kind::Choice(words::<Resiliency>),
     "Whether a session stays on its peer path (none), leaves one that fails (failover), or also goes back to a better one \
      (revertible-failover). packet-duplication is failover, and UDP and pings of up to 1000 bytes take two paths at once.",
 )
-.default("none")
-.disturbs(ChangeImpact::Flow);
+.default("none");
 
 /// Whether peer paths that exceed the latency, jitter or loss limits are avoided.
-pub static PATH_QUALITY_FILTER: Leaf = Leaf::new(
+pub static PATH_QUALITY_FILTER: Leaf = Leaf::flow(
     "path-quality-filter",
     Kind::Flag,
     "Whether a peer path beyond max-latency, max-jitter or max-loss is avoided.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// The maximum latency of a peer path.
-pub static MAX_LATENCY: Leaf = Leaf::new(
+pub static MAX_LATENCY: Leaf = Leaf::flow(
     "max-latency",
     Kind::number(0, 60_000),
     "Maximum latency of a peer path, measured as half the round-trip time.",
 )
 .default("250")
-.unit("ms")
-.disturbs(ChangeImpact::Flow);
+.unit("ms");
 
 /// The maximum jitter of a peer path.
-pub static MAX_JITTER: Leaf = Leaf::new(
+pub static MAX_JITTER: Leaf = Leaf::flow(
     "max-jitter",
     Kind::number(0, 60_000),
     "Maximum variation between round-trip times of a peer path.",
 )
 .default("100")
-.unit("ms")
-.disturbs(ChangeImpact::Flow);
+.unit("ms");
 
 /// The maximum packet loss of a peer path.
-pub static MAX_LOSS: Leaf = Leaf::new(
+pub static MAX_LOSS: Leaf = Leaf::flow(
     "max-loss",
     Kind::Percentage,
     "Maximum loss of a peer path over its last ten link tests.",
 )
 .default("0.5")
-.unit("%")
-.disturbs(ChangeImpact::Flow);
+.unit("%");
 
 /// Whether a peer path that exceeds the quality limits is used as a last resort.
-pub static BEST_EFFORT: Leaf = Leaf::new(
+pub static BEST_EFFORT: Leaf = Leaf::flow(
     "best-effort",
     Kind::Flag,
     "Whether a peer path beyond the limits is used while there is no other.",
 )
-.default("true")
-.disturbs(ChangeImpact::Flow);
+.default("true");
 
 /// Key of a `vector` entry: the name of a vector, which is a label on peer paths.
-pub static VECTOR_NAME: Leaf = Leaf::new(
+pub static VECTOR_NAME: Leaf = Leaf::flow(
     "name",
     Kind::DottedName,
     "The vector, as adjacencies and neighborhoods name it.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The cost of the paths labelled with a vector; the lowest wins.
-pub static VECTOR_PRIORITY: Leaf = Leaf::new(
+pub static VECTOR_PRIORITY: Leaf = Leaf::flow(
     "priority",
     Kind::number(1, 999_999),
     "Its cost; the lowest wins, and paths of equal cost share the sessions.",
 )
-.default("100")
-.disturbs(ChangeImpact::Flow);
+.default("100");
 
 /// Whether the paths labelled with a vector are excluded.
-pub static VECTOR_NEVER: Leaf = Leaf::new(
+pub static VECTOR_NEVER: Leaf = Leaf::flow(
     "never",
     Kind::Flag,
     "Its paths are not used, even if there is no other.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// The cost that a service-policy assigns to the paths labelled with a vector.
-pub static VECTOR_COST: Branch = Branch {
-    name: "vector",
-    keys: &[&VECTOR_NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static VECTOR_COST: Branch = Branch::list(
+    "vector",
+    &[&VECTOR_NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&VECTOR_PRIORITY),
         Item::Leaf(&VECTOR_NEVER),
     ],
-    since: ClusterVersion::V13,
-    help: "What peer paths with this vector cost; all others cost more.",
-};
+    "What peer paths with this vector cost; all others cost more.",
+);
 
 /// The name by which peer routers refer to this router.
-pub static PEERING_NAME: Leaf = Leaf::new(
+pub static PEERING_NAME: Leaf = Leaf::flow(
     "peering-name",
     Kind::Name,
     "The name by which peers know this router; if omitted, its own. Two routers with the same virtual addresses have the same.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Key of a `peer` or `adjacency` entry: the peer router's name.
-pub static PEER_NAME: Leaf = Leaf::new(
+pub static PEER_NAME: Leaf = Leaf::flow(
     "peer",
     Kind::Reference("router"),
     "The other router, by its peering-name; it need not be in this configuration.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// A peer router to which a service-route sends its sessions.
-pub static ROUTE_PEER: Branch = Branch {
-    name: "peer",
-    keys: &[&PEER_NAME],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "Deliver by this peer, between waypoints; where vectors cost the same, the one that is typed first is preferred.",
-};
+pub static ROUTE_PEER: Branch = Branch::list(
+    "peer",
+    &[&PEER_NAME],
+    &[Item::Leaf(&DESCRIPTION)],
+    "Deliver by this peer, between waypoints; where vectors cost the same, the one that is typed first is preferred.",
+);
 
 /// The security policy of an interface's peer paths.
-pub static INTER_ROUTER_SECURITY: Leaf = Leaf::new(
+pub static INTER_ROUTER_SECURITY: Leaf = Leaf::flow(
     "inter-router-security",
     Kind::Reference("security"),
     "The security of its peer paths; without one it has none.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The desired BFD transmit interval on a peer path.
 pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
@@ -289,10 +269,9 @@ pub static HOLD_DOWN_TIME: Leaf = Leaf::new(
 .unit("s");
 
 /// The BFD and link test settings of a peer path.
-pub static PATH_BFD: Branch = Branch {
-    name: "bfd",
-    keys: &[],
-    items: &[
+pub static PATH_BFD: Branch = Branch::container(
+    "bfd",
+    &[
         Item::Leaf(&PATH_TX_INTERVAL),
         Item::Leaf(&PATH_RX_INTERVAL),
         Item::Leaf(&PATH_MULTIPLIER),
@@ -300,80 +279,71 @@ pub static PATH_BFD: Branch = Branch {
         Item::Leaf(&LINK_TEST_LENGTH),
         Item::Leaf(&HOLD_DOWN_TIME),
     ],
-    since: ClusterVersion::V13,
-    help: "BFD monitoring of a peer path, on UDP port 1280. A change restarts the BFD session.",
-};
+    "BFD monitoring of a peer path, on UDP port 1280. A change restarts the BFD session.",
+);
 
 /// The label of a peer path, to which service-policies assign a cost.
-pub static VECTOR: Leaf = Leaf::new(
+pub static VECTOR: Leaf = Leaf::flow(
     "vector",
     Kind::DottedName,
     "A label of the paths, to which service-policies give a cost.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The cost that breaks ties between peer paths whose vectors have equal priority.
-pub static COST: Leaf = Leaf::new(
+pub static COST: Leaf = Leaf::flow(
     "cost",
     Kind::number(0, 999_999),
     "Decides between paths to one peer whose vectors cost the same; the lowest wins.",
 )
-.default("0")
-.disturbs(ChangeImpact::Flow);
+.default("0");
 
 /// The first port of the waypoint port range.
-pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::new(
+pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::flow(
     "start-port",
     Kind::number(1_025, 65_024),
     "First port of the range.",
 )
-.default("16384")
-.disturbs(ChangeImpact::Flow);
+.default("16384");
 
 /// The last port of the waypoint port range.
-pub static LAST_WAYPOINT_PORT: Leaf = Leaf::new(
+pub static LAST_WAYPOINT_PORT: Leaf = Leaf::flow(
     "end-port",
     Kind::number(1_536, 65_535),
     "Last port of the range, which must have at least 512 ports.",
 )
-.default("65535")
-.disturbs(ChangeImpact::Flow);
+.default("65535");
 
 /// The destination ports of new sessions on a peer path; can be narrowed to suit a firewall in front of the responder.
-pub static WAYPOINT_PORTS: Branch = Branch {
-    name: "port-range",
-    keys: &[],
-    items: &[
+pub static WAYPOINT_PORTS: Branch = Branch::container(
+    "port-range",
+    &[
         Item::Leaf(&FIRST_WAYPOINT_PORT),
         Item::Leaf(&LAST_WAYPOINT_PORT),
     ],
-    since: ClusterVersion::V13,
-    help: "The ports that new sessions are sent to: in an adjacency the peer's, in a neighborhood this interface's own.",
-};
+    "The ports that new sessions are sent to: in an adjacency the peer's, in a neighborhood this interface's own.",
+);
 
 /// The maximum number of sessions that this router opens on one peer path.
-pub static MAX_WAYPOINTS: Leaf = Leaf::new(
+pub static MAX_WAYPOINTS: Leaf = Leaf::flow(
     "max-way-points",
     Kind::number(50_000, 1_000_000),
     "Maximum sessions of this router on one path; further ones use the next best. Sessions moved from a failed path are exempt.",
 )
-.default("50000")
-.disturbs(ChangeImpact::Flow);
+.default("50000");
 
 /// Key of an `adjacency` entry: the peer's waypoint address.
-pub static ADJACENCY_ADDRESS: Leaf = Leaf::new(
+pub static ADJACENCY_ADDRESS: Leaf = Leaf::flow(
     "ip-address",
     Kind::Address,
     "The peer's waypoint; of one behind a NAT, the NAT's address.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// An explicitly configured path to a peer router.
-pub static ADJACENCY: Branch = Branch {
-    name: "adjacency",
-    keys: &[&ADJACENCY_ADDRESS, &PEER_NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static ADJACENCY: Branch = Branch::list(
+    "adjacency",
+    &[&ADJACENCY_ADDRESS, &PEER_NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&VECTOR),
         Item::Leaf(&COST),
         Item::Leaf(&MAX_WAYPOINTS),
@@ -381,23 +351,20 @@ pub static ADJACENCY: Branch = Branch {
         Item::Branch(&WAYPOINT_PORTS),
         Item::Branch(&PATH_BFD),
     ],
-    since: ClusterVersion::V13,
-    help: "A peer path from this interface; the peer needs one back. It is reached on link, by the address's gateway, or by the FIB.",
-};
+    "A peer path from this interface; the peer needs one back. It is reached on link, by the address's gateway, or by the FIB.",
+);
 
 /// The interface's role in a neighborhood (mesh, hub or spoke), which determines its peer paths.
-pub static TOPOLOGY: Leaf = Leaf::new(
+pub static TOPOLOGY: Leaf = Leaf::flow(
     "topology",
     Kind::Choice(words::<Topology>),
     "A mesh interface has a path to all others in the neighborhood; a hub has none to hubs, and a spoke none to spokes.",
 )
-.default("mesh")
-.disturbs(ChangeImpact::Flow);
+.default("mesh");
 
 /// The public address of an interface behind a NAT, as its peers see it.
-pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::new(
+pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::flow(
     "external-nat-address",
     Kind::Address,
     "The address at which the others of the neighborhood see this interface.",
-)
-.disturbs(ChangeImpact::Flow);
+);

@@ -3,118 +3,110 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::Permission;
 
 /// Key of a policy `statement`: its sequence number.
-pub static SEQUENCE: Leaf = Leaf::new(
+pub static SEQUENCE: Leaf = Leaf::flow(
     "sequence",
     Kind::number(1, 9_999),
     "Statements are evaluated in ascending order.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Whether a policy statement accepts or rejects matching routes.
-pub static ACTION: Leaf = Leaf::new(
+pub static ACTION: Leaf = Leaf::flow(
     "permission",
     Kind::Choice(words::<Permission>),
     "Whether matching routes are accepted.",
 )
-.default("allow")
-.disturbs(ChangeImpact::Flow);
+.default("allow");
 
 /// Key of a `match` entry: a route prefix.
-pub static PREFIX: Leaf =
-    Leaf::new("prefix", Kind::Prefix, "The destination of a route.").disturbs(ChangeImpact::Flow);
+pub static PREFIX: Leaf = Leaf::flow("prefix", Kind::Prefix, "The destination of a route.");
 
 /// The maximum length of more specific prefixes that also match.
-pub static UP_TO: Leaf = Leaf::new(
+pub static UP_TO: Leaf = Leaf::flow(
     "up-to",
     Kind::number(0, 128),
     "And all longer prefixes within it, up to this length.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// A prefix that a policy statement matches.
-pub static MATCH: Branch = Branch {
-    name: "match",
-    keys: &[&PREFIX],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&UP_TO)],
-    since: ClusterVersion::V13,
-    help: "The routes that the statement matches; without any match, all routes.",
-};
+pub static MATCH: Branch = Branch::list(
+    "match",
+    &[&PREFIX],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&UP_TO)],
+    "The routes that the statement matches; without any match, all routes.",
+);
 
 /// The BGP `LOCAL_PREF` to set (RFC 4271 §5.1.5).
-pub static LOCAL_PREFERENCE: Leaf = Leaf::new(
+pub static LOCAL_PREFERENCE: Leaf = Leaf::flow(
     "local-preference",
     Kind::number(0, 4_294_967_295),
     "Within the autonomous system the path with the higher one wins; BGP assumes 100.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The BGP multi-exit discriminator to set (RFC 4271 §5.1.4).
-pub static MED: Leaf = Leaf::new("med", Kind::number(0, 4_294_967_295), "Multi-exit discriminator: of the paths from one autonomous system the one with the lower value wins.").disturbs(ChangeImpact::Flow);
+pub static MED: Leaf = Leaf::flow(
+    "med",
+    Kind::number(0, 4_294_967_295),
+    "Multi-exit discriminator: of the paths from one autonomous system the one with the lower value wins.",
+);
 
 /// How many extra times the local AS number is prepended to the AS path.
-pub static PREPEND: Leaf = Leaf::new(
+pub static PREPEND: Leaf = Leaf::flow(
     "prepend",
     Kind::number(1, 10),
     "Number of extra times that local-as is prepended to the AS path.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// BGP communities (RFC 1997) of which a route must have one to match.
-pub static MATCH_COMMUNITY: Leaf = Leaf::new("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list().since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static MATCH_COMMUNITY: Leaf = Leaf::flow("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list().since(ClusterVersion::V16);
 
 /// A condition on `AS_PATH`.
-pub static MATCH_AS_PATH: Leaf = Leaf::new("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list().since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
+pub static MATCH_AS_PATH: Leaf = Leaf::flow("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list().since(ClusterVersion::V16);
 
 /// BGP communities (RFC 1997) to add to a route.
-pub static ADD_COMMUNITY: Leaf = Leaf::new(
+pub static ADD_COMMUNITY: Leaf = Leaf::flow(
     "community",
     Kind::Text,
     "Communities that are added to those of the route.",
 )
 .list()
-.since(ClusterVersion::V16)
-.disturbs(ChangeImpact::Flow);
+.since(ClusterVersion::V16);
 
 /// The BGP attributes that a policy statement sets.
-pub static SET: Branch = Branch {
-    name: "set",
-    keys: &[],
-    items: &[
+pub static SET: Branch = Branch::container(
+    "set",
+    &[
         Item::Leaf(&LOCAL_PREFERENCE),
         Item::Leaf(&MED),
         Item::Leaf(&PREPEND),
         Item::Leaf(&ADD_COMMUNITY),
     ],
-    since: ClusterVersion::V13,
-    help: "Attributes that the routes get.",
-};
+    "Attributes that the routes get.",
+);
 
 /// One rule of a route policy.
-pub static STATEMENT: Branch = Branch {
-    name: "statement",
-    keys: &[&SEQUENCE],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static STATEMENT: Branch = Branch::list(
+    "statement",
+    &[&SEQUENCE],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&ACTION),
         Item::Leaf(&MATCH_COMMUNITY),
         Item::Leaf(&MATCH_AS_PATH),
         Item::Branch(&MATCH),
         Item::Branch(&SET),
     ],
-    since: ClusterVersion::V13,
-    help: "The first matching statement decides.",
-};
+    "The first matching statement decides.",
+);
 
 /// A route policy.
-pub static POLICY: Branch = Branch {
-    name: "policy",
-    keys: &[&NAME],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Branch(&STATEMENT)],
-    since: ClusterVersion::V13,
-    help: "Filters received, advertised or redistributed routes; routes that match no statement are denied.",
-};
+pub static POLICY: Branch = Branch::list(
+    "policy",
+    &[&NAME],
+    &[Item::Leaf(&DESCRIPTION), Item::Branch(&STATEMENT)],
+    "Filters received, advertised or redistributed routes; routes that match no statement are denied.",
+);

@@ -10,141 +10,126 @@ use super::metrics::SYSTEM;
 use super::node::NODE;
 use super::peer::{PEERING_NAME, ROUTE_PEER};
 use super::routing::{HA, ROUTING};
-use super::{Branch, ChangeImpact, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::RevertPolicy;
 
 /// Key of a group's member: the node.
-pub static MEMBER_NODE: Leaf = Leaf::new(
+pub static MEMBER_NODE: Leaf = Leaf::failover(
     "node",
     Kind::Reference("node"),
     "The node that has the device-interface.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// Key of a group's member: the device-interface.
-pub static MEMBER_DEVICE: Leaf = Leaf::new(
+pub static MEMBER_DEVICE: Leaf = Leaf::failover(
     "device-id",
     Kind::Reference("device-interface"),
     "The device-interface on that node; vrrp must be enabled on it.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// A device-interface in a group.
-pub static MEMBER: Branch = Branch {
-    name: "member",
-    keys: &[&MEMBER_NODE, &MEMBER_DEVICE],
-    items: &[Item::Leaf(&super::DESCRIPTION)],
-    since: ClusterVersion::V13,
-    help: "A device-interface in the group; its half on the other node must be a member as well.",
-};
+pub static MEMBER: Branch = Branch::list(
+    "member",
+    &[&MEMBER_NODE, &MEMBER_DEVICE],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A device-interface in the group; its half on the other node must be a member as well.",
+);
 
 /// Key of a `track` entry: the address to probe.
-pub static TRACK_ADDRESS: Leaf = Leaf::new(
+pub static TRACK_ADDRESS: Leaf = Leaf::failover(
     "ip-address",
     Kind::Address,
     "The neighbour, in a subnet of a shared interface of the group; both nodes probe it by ARP or \
      Neighbor Discovery. With gateway-ip any host.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// The gateway to a tracked host that is not directly connected.
-pub static TRACK_GATEWAY: Leaf = Leaf::new(
+pub static TRACK_GATEWAY: Leaf = Leaf::failover(
     "gateway-ip",
     Kind::Address,
     "The neighbour behind which the host is. Both nodes ping the host through it once a second, each from its own address.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// The TCP port on which a tracked host must accept connections.
-pub static TRACK_TCP_PORT: Leaf = Leaf::new(
+pub static TRACK_TCP_PORT: Leaf = Leaf::failover(
     "tcp-port",
     Kind::number(1, 65_535),
     "A service of the tracked address: both nodes open a connection to it once a second, each from \
      its own address, and close it at once. It counts as reached while connections are accepted.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// The HTTP path that a tracked host must serve.
-pub static TRACK_HTTP_PATH: Leaf = Leaf::new(
+pub static TRACK_HTTP_PATH: Leaf = Leaf::failover(
     "http-path",
     Kind::Path,
     "A page that is asked for on that connection, by GET and without TLS. The service counts as reached while the status is 200 \
      to 399.",
-)
-.disturbs(ChangeImpact::Failover);
+);
 
 /// The priority penalty while a tracked host is unreachable.
-pub static TRACK_WEIGHT: Leaf = Leaf::new(
+pub static TRACK_WEIGHT: Leaf = Leaf::failover(
     "weight",
     Kind::number(1, 253),
     "Subtracted from a node's priority while the neighbour is unreachable. The other node becomes \
      active, regardless of preempt, if it then has better reachability and the higher priority.",
 )
-.default("100")
-.disturbs(ChangeImpact::Failover);
+.default("100");
 
 /// Whether the tracked neighbour is the other VRRP router for the same virtual addresses.
-pub static TRACK_OTHER_ROUTER: Leaf = Leaf::new(
+pub static TRACK_OTHER_ROUTER: Leaf = Leaf::failover(
     "other-router",
     Kind::Flag,
     "It is the one other router that has the virtual addresses on that interface, and has no weight: when its BFD falls silent, \
      this one takes over without waiting for advertisements.",
 )
-.default("false")
-.disturbs(ChangeImpact::Failover);
+.default("false");
 
 /// Whether BFD is enabled.
-pub static BFD_ENABLED: Leaf = Leaf::new(
+pub static BFD_ENABLED: Leaf = Leaf::failover(
     "enabled",
     Kind::Flag,
     "Whether both nodes speak BFD. A tracked neighbour has to know both.",
 )
-.default("true")
-.disturbs(ChangeImpact::Failover);
+.default("true");
 
 /// The desired BFD transmit interval.
-pub static DESIRED_TX_INTERVAL: Leaf = Leaf::new(
+pub static DESIRED_TX_INTERVAL: Leaf = Leaf::failover(
     "desired-tx-interval",
     Kind::number(10, 5_000),
     "Desired interval between BFD packets sent to the neighbour.",
 )
 .default("100")
-.unit("ms")
-.disturbs(ChangeImpact::Failover);
+.unit("ms");
 
 /// The minimum BFD receive interval.
-pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::new(
+pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::failover(
     "required-min-rx-interval",
     Kind::number(10, 5_000),
     "Minimum interval between BFD packets received from the neighbour.",
 )
 .default("100")
-.unit("ms")
-.disturbs(ChangeImpact::Failover);
+.unit("ms");
 
 /// The BFD detection time multiplier.
-pub static MULTIPLIER: Leaf = Leaf::new(
+pub static MULTIPLIER: Leaf = Leaf::failover(
     "multiplier",
     Kind::number(2, 20),
     "Consecutive packets that the neighbour may miss; the neighbour sets the multiplier for the other direction.",
 )
-.default("3")
-.disturbs(ChangeImpact::Failover);
+.default("3");
 
 /// BFD with a tracked neighbour.
-pub static BFD: Branch = Branch {
-    name: "bfd",
-    keys: &[],
-    items: &[
+pub static BFD: Branch = Branch::container(
+    "bfd",
+    &[
         Item::Leaf(&BFD_ENABLED),
         Item::Leaf(&DESIRED_TX_INTERVAL),
         Item::Leaf(&REQUIRED_MIN_RX_INTERVAL),
         Item::Leaf(&MULTIPLIER),
     ],
-    since: ClusterVersion::V13,
-    help: "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): detects failures sooner, and in both directions.",
-};
+    "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): detects failures sooner, and in both directions.",
+);
 
 /// BFD between the nodes of a pair.
 pub static INTER_NODE_BFD: Branch = Branch {
@@ -153,11 +138,11 @@ pub static INTER_NODE_BFD: Branch = Branch {
 };
 
 /// A tracked host; a node's priority is reduced while it is unreachable.
-pub static TRACK: Branch = Branch {
-    name: "track",
-    keys: &[&TRACK_ADDRESS],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static TRACK: Branch = Branch::list(
+    "track",
+    &[&TRACK_ADDRESS],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&TRACK_WEIGHT),
         Item::Leaf(&TRACK_GATEWAY),
         Item::Leaf(&TRACK_TCP_PORT),
@@ -165,63 +150,56 @@ pub static TRACK: Branch = Branch {
         Item::Leaf(&TRACK_OTHER_ROUTER),
         Item::Branch(&BFD),
     ],
-    since: ClusterVersion::V13,
-    help: "A neighbour that the active node should reach, such as the provider's gateway, or a host behind one.",
-};
+    "A neighbour that the active node should reach, such as the provider's gateway, or a host behind one.",
+);
 
 /// When the active role reverts to the node with the higher priority.
-pub static REVERT_POLICY: Leaf = Leaf::new(
+pub static REVERT_POLICY: Leaf = Leaf::failover(
     "policy",
     Kind::Choice(words::<RevertPolicy>),
     "When the node with the higher priority becomes active again: not automatically (never, manual), \
      as soon as it can, even without all sessions (immediate), after being ready for the hold time \
      (when-ready), or the same within a daily window (at-window).",
 )
-.default("never")
-.disturbs(ChangeImpact::Failover);
+.default("never");
 
 /// How long the higher-priority node must have been ready before the active role reverts to it.
-pub static HOLD_TIME: Leaf = Leaf::new(
+pub static HOLD_TIME: Leaf = Leaf::failover(
     "hold-time",
     Kind::number(0, 86_400),
     "How long it must have been ready: sessions, configuration, interfaces, tracked neighbours.",
 )
 .default("60")
-.unit("s")
-.disturbs(ChangeImpact::Failover);
+.unit("s");
 
 /// The hour (UTC) at which the daily revert window opens.
-pub static WINDOW_START: Leaf = Leaf::new(
+pub static WINDOW_START: Leaf = Leaf::failover(
     "window-start",
     Kind::number(0, 23),
     "The first hour of the day, in UTC, for at-window.",
 )
-.default("2")
-.disturbs(ChangeImpact::Failover);
+.default("2");
 
 /// The length of the daily revert window, in hours.
-pub static WINDOW_HOURS: Leaf = Leaf::new(
+pub static WINDOW_HOURS: Leaf = Leaf::failover(
     "window-hours",
     Kind::number(1, 24),
     "How many hours the window is open, for at-window.",
 )
 .default("2")
-.unit("h")
-.disturbs(ChangeImpact::Failover);
+.unit("h");
 
 /// Settings for returning the active role to the higher-priority node after a takeover.
-pub static REVERT: Branch = Branch {
-    name: "revert",
-    keys: &[],
-    items: &[
+pub static REVERT: Branch = Branch::container(
+    "revert",
+    &[
         Item::Leaf(&REVERT_POLICY),
         Item::Leaf(&HOLD_TIME),
         Item::Leaf(&WINDOW_START),
         Item::Leaf(&WINDOW_HOURS),
     ],
-    since: ClusterVersion::V13,
-    help: "Whether and when the node with the higher priority gets the role back after a takeover.",
-};
+    "Whether and when the node with the higher priority gets the role back after a takeover.",
+);
 
 /// The number of days without a takeover after which a failover drill is recommended.
 pub static DRILL_INTERVAL: Leaf = Leaf::new(
@@ -233,20 +211,20 @@ pub static DRILL_INTERVAL: Leaf = Leaf::new(
 .unit("d");
 
 /// When the standby forwards frames that a switch floods to it.
-pub static FORWARD_FLOODED: Leaf = Leaf::new(
+pub static FORWARD_FLOODED: Leaf = Leaf::failover(
     "forward-flooded",
     Kind::Choice(words::<crate::valid::ForwardFlooded>),
     "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
      heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
 )
-.default("never").disturbs(ChangeImpact::Failover).since(ClusterVersion::V16);
+.default("never").since(ClusterVersion::V16);
 
 /// A group of shared interfaces that fail over together.
-pub static REDUNDANCY_GROUP: Branch = Branch {
-    name: "redundancy-group",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static REDUNDANCY_GROUP: Branch = Branch::list(
+    "redundancy-group",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&DRILL_INTERVAL),
         Item::Leaf(&FORWARD_FLOODED),
         Item::Leaf(&ROUTING_WEIGHT),
@@ -258,71 +236,64 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
         Item::Branch(&TRACK_PROCESS),
         Item::Branch(&REVERT),
     ],
-    since: ClusterVersion::V13,
-    help: "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes. A single group without members contains all shared device-interfaces, and is the default.",
-};
+    "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes. A single group without members contains all shared device-interfaces, and is the default.",
+);
 
 /// The service that a route delivers.
-pub static SERVICE_NAME: Leaf = Leaf::new(
+pub static SERVICE_NAME: Leaf = Leaf::flow(
     "service-name",
     Kind::Reference("service"),
     "The service that the route delivers.",
 )
-.required()
-.disturbs(ChangeImpact::Flow);
+.required();
 
 /// Whether the service-route forwards according to the FIB.
-pub static USE_LEARNED_ROUTES: Leaf = Leaf::new(
+pub static USE_LEARNED_ROUTES: Leaf = Leaf::flow(
     "use-learned-routes",
     Kind::Flag,
     "Deliver as the FIB says: connected, static and learnt routes.",
 )
-.default("false")
-.disturbs(ChangeImpact::Flow);
+.default("false");
 
 /// Key of a next-hop: the node.
-pub static HOP_NODE: Leaf = Leaf::new(
+pub static HOP_NODE: Leaf = Leaf::flow(
     "node-name",
     Kind::Reference("node"),
     "The node that has the network-interface.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// Key of a next-hop: the network-interface.
-pub static HOP_INTERFACE: Leaf = Leaf::new(
+pub static HOP_INTERFACE: Leaf = Leaf::flow(
     "interface",
     Kind::Reference("network-interface"),
     "The network-interface to leave by.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// The gateway address of a next-hop.
-pub static GATEWAY_IP: Leaf = Leaf::new(
+pub static GATEWAY_IP: Leaf = Leaf::flow(
     "gateway-ip",
     Kind::Address,
     "The neighbour that gets the packets; if omitted, the interface's gateway or the destination itself.",
-)
-.disturbs(ChangeImpact::Flow);
+);
 
 /// An egress interface and gateway of a service-route.
-pub static NEXT_HOP: Branch = Branch {
-    name: "next-hop",
-    keys: &[&HOP_NODE, &HOP_INTERFACE],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static NEXT_HOP: Branch = Branch::list(
+    "next-hop",
+    &[&HOP_NODE, &HOP_INTERFACE],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&GATEWAY_IP),
         Item::Leaf(&super::nat::HOP_POOL),
     ],
-    since: ClusterVersion::V13,
-    help: "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
-};
+    "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
+);
 
 /// Specifies where the router forwards a service's sessions.
-pub static SERVICE_ROUTE: Branch = Branch {
-    name: "service-route",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static SERVICE_ROUTE: Branch = Branch::list(
+    "service-route",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SERVICE_NAME),
         Item::Leaf(&USE_LEARNED_ROUTES),
         Item::Leaf(&super::nat::NAT_TARGET),
@@ -335,9 +306,8 @@ pub static SERVICE_ROUTE: Branch = Branch {
         Item::Branch(&ROUTE_PEER),
         Item::Branch(&super::service_path::REACHABILITY),
     ],
-    since: ClusterVersion::V13,
-    help: "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target.",
-};
+    "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target.",
+);
 
 /// Whether the router is under maintenance, which shelves its alarms.
 pub static MAINTENANCE_MODE: Leaf = Leaf::new(
@@ -348,11 +318,11 @@ pub static MAINTENANCE_MODE: Leaf = Leaf::new(
 .default("false");
 
 /// A logical router.
-pub static ROUTER: Branch = Branch {
-    name: "router",
-    keys: &[&NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
+pub static ROUTER: Branch = Branch::list(
+    "router",
+    &[&NAME],
+    &[
+        Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MAINTENANCE_MODE),
         Item::Leaf(&PEERING_NAME),
         Item::Branch(&REDUNDANCY_GROUP),
@@ -367,6 +337,5 @@ pub static ROUTER: Branch = Branch {
         Item::Branch(&DNS),
         Item::Branch(&NODE),
     ],
-    since: ClusterVersion::V13,
-    help: "One logical router: one node, or two that act as one.",
-};
+    "One logical router: one node, or two that act as one.",
+);

@@ -14,104 +14,97 @@ impl Keyword for RouterPreference {
     ];
 }
 
+const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::new(name, kind, help).since(ClusterVersion::V16)
+}
+
 /// The leaf `router-advertisement`.
-pub static ROUTER_ADVERTISEMENT: Leaf = Leaf::new(
+pub static ROUTER_ADVERTISEMENT: Leaf = leaf(
     "router-advertisement",
     Kind::Flag,
     "Whether the active node advertises a default route and the interface's IPv6 prefixes.",
 )
-.default("false")
-.since(ClusterVersion::V16);
+.default("false");
 
 /// The leaf `max-interval`.
-pub static RA_MAX_INTERVAL: Leaf = Leaf::new(
+pub static RA_MAX_INTERVAL: Leaf = leaf(
     "max-interval",
     Kind::number(4, 1_800),
     "The longest time between two unsolicited advertisements.",
 )
 .default("600")
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// The leaf `router-lifetime`.
-pub static RA_ROUTER_LIFETIME: Leaf = Leaf::new(
+pub static RA_ROUTER_LIFETIME: Leaf = leaf(
     "router-lifetime",
     Kind::number(0, 9_000),
     "How long hosts keep the default route; 0 offers none. By default three times max-interval.",
 )
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// The leaf `valid-lifetime`.
-pub static RA_VALID_LIFETIME: Leaf = Leaf::new(
+pub static RA_VALID_LIFETIME: Leaf = leaf(
     "valid-lifetime",
     Kind::number(4, 4_294_967_295),
     "How long hosts keep their addresses.",
 )
 .default("86400")
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// The leaf `preferred-lifetime`.
-pub static RA_PREFERRED_LIFETIME: Leaf = Leaf::new(
+pub static RA_PREFERRED_LIFETIME: Leaf = leaf(
     "preferred-lifetime",
     Kind::number(0, 4_294_967_295),
     "How long hosts use their addresses for new connections.",
 )
 .default("14400")
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// The leaf `preference`.
-pub static RA_PREFERENCE: Leaf = Leaf::new(
+pub static RA_PREFERENCE: Leaf = leaf(
     "preference",
     Kind::Choice(words::<RouterPreference>),
     "The preference among default routers (RFC 4191).",
 )
-.default("medium")
-.since(ClusterVersion::V16);
+.default("medium");
 
 /// The leaf `managed`.
-pub static RA_MANAGED: Leaf = Leaf::new(
+pub static RA_MANAGED: Leaf = leaf(
     "managed",
     Kind::Flag,
     "The M flag: a DHCP server on the link assigns IPv6 addresses.",
 )
-.default("false")
-.since(ClusterVersion::V16);
+.default("false");
 
 /// The leaf `other-config`.
-pub static RA_OTHER_CONFIG: Leaf = Leaf::new(
+pub static RA_OTHER_CONFIG: Leaf = leaf(
     "other-config",
     Kind::Flag,
     "The O flag: a DHCP server on the link has other IPv6 settings.",
 )
-.default("false")
-.since(ClusterVersion::V16);
+.default("false");
 
 /// The leaf `dns-server`.
-pub static RA_DNS_SERVER: Leaf = Leaf::new(
+pub static RA_DNS_SERVER: Leaf = leaf(
     "dns-server",
     Kind::Address,
     "The IPv6 address of a DNS resolver (RFC 8106); repeat the line for up to four.",
 )
-.list()
-.since(ClusterVersion::V16);
+.list();
 
 /// The leaf `dns-search-domain`.
-pub static RA_SEARCH_DOMAIN: Leaf = Leaf::new(
+pub static RA_SEARCH_DOMAIN: Leaf = leaf(
     "dns-search-domain",
     Kind::DottedName,
     "A DNS search domain; repeat the line for up to four.",
 )
-.list()
-.since(ClusterVersion::V16);
+.list();
 
 /// The contents and timers of advertisements.
-pub static RA_OPTIONS: Branch = Branch {
-    name: "router-advertisement-options",
-    keys: &[],
-    items: &[
+pub static RA_OPTIONS: Branch = Branch::container(
+    "router-advertisement-options",
+    &[
         Item::Leaf(&RA_MAX_INTERVAL),
         Item::Leaf(&RA_ROUTER_LIFETIME),
         Item::Leaf(&RA_VALID_LIFETIME),
@@ -122,6 +115,6 @@ pub static RA_OPTIONS: Branch = Branch {
         Item::Leaf(&RA_DNS_SERVER),
         Item::Leaf(&RA_SEARCH_DOMAIN),
     ],
-    since: ClusterVersion::V16,
-    help: "The contents and timers of router advertisements.",
-};
+    "The contents and timers of router advertisements.",
+)
+.since(ClusterVersion::V16);

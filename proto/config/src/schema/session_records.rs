@@ -92,40 +92,39 @@ pub static OTLP: Leaf = leaf(
 .default("false");
 
 /// An IPFIX collector.
-pub static IPFIX_COLLECTOR: Branch = Branch {
-    name: "ipfix-collector",
-    keys: &[&NAME],
-    items: &[
+pub static IPFIX_COLLECTOR: Branch = Branch::list(
+    "ipfix-collector",
+    &[&NAME],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&ADDRESS),
         Item::Leaf(&IPFIX_PORT),
         Item::Leaf(&IPFIX_PROTOCOL),
         Item::Leaf(&TEMPLATE_REFRESH),
     ],
-    since: ClusterVersion::V16,
-    help: "Receives session records as IPFIX.",
-};
+    "Receives session records as IPFIX.",
+)
+.since(ClusterVersion::V16);
 
 /// A syslog server.
-pub static SYSLOG_COLLECTOR: Branch = Branch {
-    name: "syslog-collector",
-    keys: &[&NAME],
-    items: &[
+pub static SYSLOG_COLLECTOR: Branch = Branch::list(
+    "syslog-collector",
+    &[&NAME],
+    &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&ADDRESS),
         Item::Leaf(&SYSLOG_PORT),
         Item::Leaf(&SYSLOG_PROTOCOL),
         Item::Leaf(&FACILITY),
     ],
-    since: ClusterVersion::V16,
-    help: "Receives session records as syslog messages.",
-};
+    "Receives session records as syslog messages.",
+)
+.since(ClusterVersion::V16);
 
 /// The settings for all collectors.
-pub static SESSION_RECORDS: Branch = Branch {
-    name: "session-records",
-    keys: &[],
-    items: &[Item::Leaf(&STARTS), Item::Leaf(&DENIALS), Item::Leaf(&OTLP)],
-    since: ClusterVersion::V16,
-    help: "Selects the session records that collectors receive.",
-};
+pub static SESSION_RECORDS: Branch = Branch::container(
+    "session-records",
+    &[Item::Leaf(&STARTS), Item::Leaf(&DENIALS), Item::Leaf(&OTLP)],
+    "Selects the session records that collectors receive.",
+)
+.since(ClusterVersion::V16);

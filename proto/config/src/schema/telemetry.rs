@@ -2,7 +2,7 @@
 
 use types::ClusterVersion;
 
-use super::{Branch, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::{OtlpCompression, OtlpProtocol};
 
@@ -98,13 +98,13 @@ pub static HEADER_SECRET: Leaf = Leaf::new(
 .required();
 
 /// A request header.
-pub static HEADER: Branch = Branch {
-    name: "header",
-    keys: &[&HEADER_NAME],
-    items: &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&HEADER_SECRET)],
-    since: ClusterVersion::V16,
-    help: "An HTTP header or gRPC metadata entry of every request.",
-};
+pub static HEADER: Branch = Branch::list(
+    "header",
+    &[&HEADER_NAME],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&HEADER_SECRET)],
+    "An HTTP header or gRPC metadata entry of every request.",
+)
+.since(ClusterVersion::V16);
 
 /// Key of a `resource-attribute` entry: the attribute name.
 pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
@@ -118,22 +118,18 @@ pub static ATTRIBUTE_VALUE: Leaf =
     Leaf::new("value", Kind::Text, "The attribute's value.").required();
 
 /// A resource attribute.
-pub static ATTRIBUTE: Branch = Branch {
-    name: "resource-attribute",
-    keys: &[&ATTRIBUTE_NAME],
-    items: &[
-        Item::Leaf(&super::DESCRIPTION),
-        Item::Leaf(&ATTRIBUTE_VALUE),
-    ],
-    since: ClusterVersion::V16,
-    help: "An attribute of all telemetry. It replaces a built-in one of the same name.",
-};
+pub static ATTRIBUTE: Branch = Branch::list(
+    "resource-attribute",
+    &[&ATTRIBUTE_NAME],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ATTRIBUTE_VALUE)],
+    "An attribute of all telemetry. It replaces a built-in one of the same name.",
+)
+.since(ClusterVersion::V16);
 
 /// The `opentelemetry` container: export to an OTLP collector.
-pub static OPENTELEMETRY: Branch = Branch {
-    name: "opentelemetry",
-    keys: &[],
-    items: &[
+pub static OPENTELEMETRY: Branch = Branch::container(
+    "opentelemetry",
+    &[
         Item::Leaf(&ENDPOINT),
         Item::Leaf(&PROTOCOL),
         Item::Leaf(&COMPRESSION),
@@ -148,6 +144,5 @@ pub static OPENTELEMETRY: Branch = Branch {
         Item::Branch(&HEADER),
         Item::Branch(&ATTRIBUTE),
     ],
-    since: ClusterVersion::V13,
-    help: "Each node sends its metrics, traces and events to a collector.",
-};
+    "Each node sends its metrics, traces and events to a collector.",
+);

@@ -14,46 +14,31 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         return;
     };
     let names = |branch| {
-        access
-            .blocks(branch)
-            .map(Block::key)
-            .collect::<BTreeSet<_>>()
+        let entries = access.blocks(branch);
+        entries.map(Block::key).collect::<BTreeSet<_>>()
     };
     let (roles, users) = (names(&ROLE), names(&USER));
     let mut accounts = BTreeSet::new();
     for user in access.blocks(&USER) {
-        for role in user
-            .blocks(&USER_ROLE)
-            .filter(|it| !roles.contains(it.key()))
-        {
+        let assigned = user.blocks(&USER_ROLE);
+        for role in assigned.filter(|it| !roles.contains(it.key())) {
             findings.error(role.unknown_reference(&USER_ROLE_NAME, "role", roles.iter().copied()));
         }
-        if user
-            .peek::<u32>(&UID)
-            .is_some_and(|uid| !accounts.insert(uid))
-        {
-            findings.error(user.leaf_problem(
-                &UID,
-                "another user has this uid",
-                "give it to one of them",
-            ));
+        let uid = user.peek::<u32>(&UID);
+        if uid.is_some_and(|uid| !accounts.insert(uid)) {
+            let reason = "another user has this uid";
+            findings.error(user.leaf_problem(&UID, reason, "give it to one of them"));
         }
     }
     for key in access.blocks(&API_KEY) {
-        if key
-            .words(&KEY_USER)
-            .any(|user| !users.contains(user.text.as_str()))
-        {
+        let mut owners = key.words(&KEY_USER);
+        if owners.any(|user| !users.contains(user.text.as_str())) {
             findings.error(key.unknown_reference(&KEY_USER, "user", users.iter().copied()));
         }
     }
     for resource in access.blocks(&ROLE).flat_map(|role| role.blocks(&RESOURCE)) {
-        let words: Vec<_> = resource
-            .key()
-            .split('/')
-            .skip(1)
-            .map(str::to_owned)
-            .collect();
+        let segments = resource.key().split('/').skip(1);
+        let words: Vec<_> = segments.map(str::to_owned).collect();
         let is_path = Path::default()
             .follow(&words)
             .is_ok_and(|reach| reach.used == words.len());

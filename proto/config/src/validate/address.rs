@@ -16,11 +16,9 @@ use crate::schema::interface::{GATEWAY, IP_ADDRESS, PREFIX_LENGTH, UTILITY_IP_AD
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
         if interface.addresses.is_empty() && !super::dhcp::is_client(interface.block) {
-            findings.error(
-                interface
-                    .block
-                    .block_problem("it has no address", "add an address with its prefix-length"),
-            );
+            let next_step = "add an address with its prefix-length";
+            let block = interface.block;
+            findings.error(block.block_problem("it has no address", next_step));
         }
         for address in &interface.addresses {
             check_address(interface, address, findings);
@@ -36,16 +34,10 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mut Findings) {
     let block = address.block;
     let Some(ip) = address.ip else { return };
-    if ip.is_ipv4()
-        && block
-            .peek::<u8>(&PREFIX_LENGTH)
-            .is_some_and(|length| length > 32)
-    {
-        findings.error(block.leaf_problem(
-            &PREFIX_LENGTH,
-            "an IPv4 prefix has 32 bits at most",
-            "type a number from 1 to 32",
-        ));
+    if ip.is_ipv4() && block.peek::<u8>(&PREFIX_LENGTH) > Some(32) {
+        let reason = "an IPv4 prefix has 32 bits at most";
+        let next_step = "type a number from 1 to 32";
+        findings.error(block.leaf_problem(&PREFIX_LENGTH, reason, next_step));
     }
     if let Some(reason) = unusable_reason(ip) {
         findings.error(block.leaf_problem(&IP_ADDRESS, reason, "type a unicast address"));
@@ -56,22 +48,18 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
     if let Some(gateway) = address.gateway {
         check_host(block, &GATEWAY, gateway, subnet, findings);
         if interface.owns(gateway) {
-            findings.error(block.leaf_problem(
-                &GATEWAY,
-                "it is an address of this interface itself",
-                "type the neighbour's address",
-            ));
+            let reason = "it is an address of this interface itself";
+            let next_step = "type the neighbour's address";
+            findings.error(block.leaf_problem(&GATEWAY, reason, next_step));
         }
     }
     if let Some(utility) = address.utility {
         if interface.shared {
             check_host(block, &UTILITY_IP_ADDRESS, utility, subnet, findings);
         } else {
-            findings.error(block.leaf_problem(
-                &UTILITY_IP_ADDRESS,
-                "the interface is not shared, so its address never leaves the node",
-                "enable vrrp on the device-interface, or leave the utility address out",
-            ));
+            let reason = "the interface is not shared, so its address never leaves the node";
+            let next_step = "enable vrrp on the device-interface, or leave the utility address out";
+            findings.error(block.leaf_problem(&UTILITY_IP_ADDRESS, reason, next_step));
         }
     }
 }

@@ -35,18 +35,15 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
         _ => check_vlan_tags(device, findings),
     }
     match device.vrrp {
-        Some(vrrp) if vrrp.words(&VRID).next().is_none() => findings.error(vrrp.missing(&VRID)),
+        Some(vrrp) if !vrrp.has(&VRID) => findings.error(vrrp.missing(&VRID)),
         Some(vrrp)
-            if vrrp.peek(&USE_PHYSICAL_ADDRESS) == Some(true)
-                && device.block.words(&SHARED_PHYS_ADDRESS).next().is_some() =>
+            if vrrp.is_true(&USE_PHYSICAL_ADDRESS) && device.block.has(&SHARED_PHYS_ADDRESS) =>
         {
-            findings.error(vrrp.leaf_problem(
-                &USE_PHYSICAL_ADDRESS,
-                "the port has a shared-phys-address, which would not be used",
-                "leave one of the two out",
-            ));
+            let reason = "the port has a shared-phys-address, which would not be used";
+            let next_step = "leave one of the two out";
+            findings.error(vrrp.leaf_problem(&USE_PHYSICAL_ADDRESS, reason, next_step));
         }
-        None if device.block.words(&SHARED_PHYS_ADDRESS).next().is_some() => {
+        None if device.block.has(&SHARED_PHYS_ADDRESS) => {
             findings.error(device.block.leaf_problem(
                 &SHARED_PHYS_ADDRESS,
                 "nothing decides which node has the virtual MAC",
@@ -73,11 +70,8 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
             ));
         }
         if device.vrid().is_some_and(|vrid| node.repeats_vrid(vrid)) {
-            findings.requires(
-                ClusterVersion::V16,
-                device.block,
-                "one vrid on several ports",
-            );
+            let feature = "one vrid on several ports";
+            findings.requires(ClusterVersion::V16, device.block, feature);
         }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
@@ -120,11 +114,8 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
 
 /// Requires cluster version 16 for VLAN tags: older builds accept only the literal `vlan 0`, even on a disabled device.
 fn check_version(node: &Node<'_>, findings: &mut Findings) {
-    for interface in node
-        .block
-        .blocks(&DEVICE_INTERFACE)
-        .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
-    {
+    let devices = node.block.blocks(&DEVICE_INTERFACE);
+    for interface in devices.flat_map(|it| it.blocks(&NETWORK_INTERFACE)) {
         if interface.words(&VLAN).any(|word| word.text != "0") {
             findings.requires(ClusterVersion::V16, interface, "VLAN tag");
         }
@@ -140,10 +131,7 @@ pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
                 continue;
             };
             let first = *seen.entry(mac).or_insert(device);
-            let itself = core::ptr::eq(first.block, device.block);
-            let other_half = router.other_half(device);
-            let halves = other_half.is_some_and(|other| core::ptr::eq(other.block, first.block));
-            if !itself && !halves {
+            if !first.is(device) && !router.other_half(device).is_some_and(|it| it.is(first)) {
                 findings.error(device.block.leaf_problem(
                     &SHARED_PHYS_ADDRESS,
                     format!("{} has this MAC address", first.block.path),

@@ -34,9 +34,7 @@ fn servers(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
             .blocks(&ADDRESS_HOST_SERVICE)
             .map(move |entry| (address, entry))
     });
-    entries.filter(|(_, entry)| {
-        entry.key() == DHCP_SERVER && entry.peek(&HOST_SERVICE_ENABLED) == Some(true)
-    })
+    entries.filter(|(_, entry)| entry.key() == DHCP_SERVER && entry.is_true(&HOST_SERVICE_ENABLED))
 }
 
 pub(super) fn build(interface: &Block) -> Result<Dhcp, Problem> {
@@ -66,22 +64,18 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         check_remote_servers(router, block, &DHCP_RELAY, findings);
         options::check_ipv4(block, &DHCP_RELAY, findings);
         check_host_services(block, findings);
-        if block.peek(&DNS_FORWARDER) != Some(true) {
+        if !block.is_true(&DNS_FORWARDER) {
             continue;
         }
         if !has_resolvers {
-            findings.warning(block.leaf_problem(
-                &DNS_FORWARDER,
-                "the router has no upstream resolver",
-                "add dns server to the router",
-            ));
+            let reason = "the router has no upstream resolver";
+            let next_step = "add dns server to the router";
+            findings.warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
         }
-        if is_client(block) || block.peek(&SOURCE_NAT) == Some(true) {
-            findings.warning(block.leaf_problem(
-                &DNS_FORWARDER,
-                "on an uplink it is an open resolver",
-                "enable it on internal interfaces only",
-            ));
+        if is_client(block) || block.is_true(&SOURCE_NAT) {
+            let reason = "on an uplink it is an open resolver";
+            let next_step = "enable it on internal interfaces only";
+            findings.warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
         }
     }
     server::check(router, findings);
@@ -89,23 +83,14 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 
 fn check_role(interface: &Interface<'_>, findings: &mut Findings) {
     let block = interface.block;
-    let has_ipv4 = interface
-        .addresses
-        .iter()
-        .any(|it| it.ip.is_some_and(|ip| ip.is_ipv4()));
+    let has_ipv4 = interface.has_address(true);
     if is_client(block) && has_ipv4 {
-        findings.error(block.leaf_problem(
-            &DHCP,
-            "the interface also has an IPv4 address",
-            "remove one of the two",
-        ));
+        let reason = "the interface also has an IPv4 address";
+        findings.error(block.leaf_problem(&DHCP, reason, "remove one of the two"));
     }
     if block.has(&DHCP_RELAY) && !has_ipv4 {
-        findings.error(block.leaf_problem(
-            &DHCP_RELAY,
-            "the interface has no fixed IPv4 address",
-            "add an address",
-        ));
+        let reason = "the interface has no fixed IPv4 address";
+        findings.error(block.leaf_problem(&DHCP_RELAY, reason, "add an address"));
     }
     for (_, entry) in servers(block).skip(usize::from(!block.has(&DHCP_RELAY))) {
         findings.error(entry.block_problem(
@@ -122,22 +107,12 @@ fn check_remote_servers(
     findings: &mut Findings,
 ) {
     options::check_count(block, leaf, findings);
-    for ip in block
-        .all::<IpAddr>(leaf)
-        .unwrap_or_default()
-        .into_iter()
-        .take(MAX_SERVERS)
-    {
+    for ip in block.peek_all::<IpAddr>(leaf).into_iter().take(MAX_SERVERS) {
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        if unusable_reason(ip).is_some()
-            || is_link_local
-            || router.interfaces().any(|it| it.owns(ip))
-        {
-            findings.error(block.leaf_problem(
-                leaf,
-                format!("{ip} is not a routable address of another host"),
-                "type the server's address",
-            ));
+        if unusable_reason(ip).is_some() || is_link_local || router.owns(ip) {
+            let reason = format!("{ip} is not a routable address of another host");
+            let next_step = "type the server's address";
+            findings.error(block.leaf_problem(leaf, reason, next_step));
         }
     }
 }
@@ -154,19 +129,15 @@ fn check_host_services(interface: &Block, findings: &mut Findings) {
             Item::Branch(branch) => entry.block(branch).is_some(),
         };
         for item in foreign.iter().filter(is_set) {
-            findings.error(entry.block_problem(
-                format!("{} does not apply to {}", item.name(), entry.key()),
-                "remove it",
-            ));
+            let reason = format!("{} does not apply to {}", item.name(), entry.key());
+            findings.error(entry.block_problem(reason, "remove it"));
         }
         if entry.key() == "dns"
-            && entry.peek(&HOST_SERVICE_ENABLED) == Some(true)
-            && interface.peek(&DNS_FORWARDER) == Some(true)
+            && entry.is_true(&HOST_SERVICE_ENABLED)
+            && interface.is_true(&DNS_FORWARDER)
         {
-            findings.error(entry.block_problem(
-                "dns-forwarder already answers on port 53",
-                "keep one of the two",
-            ));
+            let reason = "dns-forwarder already answers on port 53";
+            findings.error(entry.block_problem(reason, "keep one of the two"));
         }
     }
 }

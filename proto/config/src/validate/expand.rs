@@ -27,10 +27,8 @@ type Halves = HashMap<Vec<Word>, Vec<Word>>;
 /// A copy of `config` with all derived settings.
 pub(super) fn expanded(config: &Block, findings: &mut Findings) -> Block {
     let mut config = config.clone();
-    for router in config
-        .blocks_mut(&AUTHORITY)
-        .flat_map(|it| it.blocks_mut(&ROUTER))
-    {
+    let authorities = config.blocks_mut(&AUTHORITY);
+    for router in authorities.flat_map(|it| it.blocks_mut(&ROUTER)) {
         let is_mirrored = mirror_node(router, findings);
         global_id::assign(router, findings);
         default_group(router, findings);
@@ -48,10 +46,8 @@ pub(super) fn expanded(config: &Block, findings: &mut Findings) -> Block {
             for group in router.blocks_mut(&REDUNDANCY_GROUP) {
                 add_other_halves(group, &MEMBER, &devices, findings);
             }
-            for route in router
-                .blocks_mut(&ROUTING)
-                .flat_map(|it| it.blocks_mut(&STATIC_ROUTE))
-            {
+            let instances = router.blocks_mut(&ROUTING);
+            for route in instances.flat_map(|it| it.blocks_mut(&STATIC_ROUTE)) {
                 add_other_halves(route, &NEXT_HOP_INTERFACE, &interfaces, findings);
             }
         }
@@ -74,11 +70,9 @@ fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
         return false;
     };
     if original.has(&MIRROR) {
-        findings.error(written.leaf_problem(
-            &MIRROR,
-            "that node is a mirror itself",
-            "configure one node in full, and name it on the other",
-        ));
+        let reason = "that node is a mirror itself";
+        let next_step = "configure one node in full, and name it on the other";
+        findings.error(written.leaf_problem(&MIRROR, reason, next_step));
         return false;
     }
     let node = router.enter(&NODE, &written.keys, None);
@@ -92,22 +86,17 @@ fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
     }
     // The original goes in first: the order of entries matters, and must be the same on both nodes.
     node.clear(&DEVICE_INTERFACE);
-    for device in original
-        .blocks(&DEVICE_INTERFACE)
-        .filter(|it| is_mirrored(it))
-    {
-        overlay(
-            node.enter(&DEVICE_INTERFACE, &device.keys, device.at),
-            device,
-            is_common,
-        );
+    let devices = original.blocks(&DEVICE_INTERFACE);
+    for device in devices.filter(|it| is_mirrored(it)) {
+        let copy = node.enter(&DEVICE_INTERFACE, &device.keys, device.at);
+        overlay(copy, device, is_common);
     }
     overlay(node, &written, |_| true);
     true
 }
 
 fn is_mirrored(device: &Block) -> bool {
-    device.within(&VRRP).peek(&VRRP_ENABLED) == Some(true) || view::is_host(device)
+    device.within(&VRRP).is_true(&VRRP_ENABLED) || view::is_host(device)
 }
 
 /// Whether `mirror` copies the item.
@@ -163,11 +152,8 @@ fn default_group(router: &mut Block, findings: &mut Findings) {
         .map(|it| (keys(it.node, it.name), it.block.at))
         .collect();
     for (member, at) in members {
-        findings.requires(
-            ClusterVersion::V16,
-            router,
-            "derived redundancy-group members",
-        );
+        let feature = "derived redundancy-group members";
+        findings.requires(ClusterVersion::V16, router, feature);
         router
             .enter(&REDUNDANCY_GROUP, &name, at)
             .enter(&MEMBER, &member, at);

@@ -151,17 +151,13 @@ fn check_sets(
         pending.retain(|_, set| set.words(leaf).any(|it| names.contains(it.text.as_str())));
     }
     for set in pending.values() {
-        findings.error(set.block_problem(
-            format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep"),
-            "remove one of the references",
-        ));
+        let reason = format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep");
+        findings.error(set.block_problem(reason, "remove one of the references"));
     }
     for set in authority.blocks(list) {
         if set_name(set.key()).is_none() || set.key().eq_ignore_ascii_case("router") {
-            findings.error(set.block_problem(
-                "a set's name must start with a letter, and cannot be 'router'",
-                "rename the set",
-            ));
+            let reason = "a set's name must start with a letter, and cannot be 'router'";
+            findings.error(set.block_problem(reason, "rename the set"));
         }
     }
 }
@@ -218,7 +214,7 @@ fn check_transport(block: &Block, findings: &mut Findings) {
 }
 
 fn check_rules(firewall: &Block, findings: &mut Findings) {
-    let is_enabled = |rule: &&Block| rule.peek(&RULE_ENABLED) == Some(true);
+    let is_enabled = |rule: &&Block| rule.is_true(&RULE_ENABLED);
     if let Some(rule) = firewall.blocks(&RULE).filter(is_enabled).nth(MAX_RULES) {
         findings.error(rule.block_problem(
             format!("there are more than {MAX_RULES} rules"),
@@ -234,18 +230,13 @@ fn check_rules(firewall: &Block, findings: &mut Findings) {
             Some(RuleAction::Drop | RuleAction::Reject)
         );
         if refuses && rule.has(&RATE_LIMIT) {
-            findings.error(rule.leaf_problem(
-                &RATE_LIMIT,
-                "only an allow rule opens sessions",
-                "use action allow, which drops the flows above the limit",
-            ));
+            let reason = "only an allow rule opens sessions";
+            let next_step = "use action allow, which drops the flows above the limit";
+            findings.error(rule.leaf_problem(&RATE_LIMIT, reason, next_step));
         }
         if rule.has(&RATE_LIMIT_PER) && !rule.has(&RATE_LIMIT) {
-            findings.warning(rule.leaf_problem(
-                &RATE_LIMIT_PER,
-                "it has no effect without rate-limit",
-                "add rate-limit",
-            ));
+            let reason = "it has no effect without rate-limit";
+            findings.warning(rule.leaf_problem(&RATE_LIMIT_PER, reason, "add rate-limit"));
         }
     }
 }

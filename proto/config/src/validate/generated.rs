@@ -29,17 +29,11 @@ impl Candidate {
     #[must_use]
     pub fn generated(&self, scope: &Path) -> Self {
         let mut tree = Self::default();
-        for it in self
-            .adjacencies(scope)
-            .iter()
-            .filter(|it| it.configured.is_none())
-        {
+        let adjacencies = self.adjacencies(scope);
+        for it in adjacencies.iter().filter(|it| it.configured.is_none()) {
             if let Some(place) = it.config_paths.first() {
-                fill(
-                    tree.find_or_create(place.steps()),
-                    &it.neighborhood,
-                    &it.remote_block,
-                );
+                let block = tree.find_or_create(place.steps());
+                fill(block, &it.neighborhood, &it.remote_block);
             }
         }
         tree
@@ -145,11 +139,8 @@ fn interface_path(
         device.block,
         interface.block,
     ];
-    Some(
-        blocks
-            .into_iter()
-            .fold(Path::default(), |path, block| path.child(block)),
-    )
+    let descend = |path: Path, block: &Block| path.child(block);
+    Some(blocks.into_iter().fold(Path::default(), descend))
 }
 
 /// Copies into `block` the settings that its branch shares with `model`, except the port range, which comes from the

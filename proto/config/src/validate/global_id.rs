@@ -46,10 +46,8 @@ pub(super) fn assign(router: &mut Block, findings: &mut Findings) {
         let name = node.key().to_owned();
         for device in node.blocks_mut(&DEVICE_INTERFACE) {
             let identity = identities.get(&[name.clone(), device.key().to_owned()]);
-            for interface in device
-                .blocks_mut(&NETWORK_INTERFACE)
-                .filter(|it| !it.has(&GLOBAL_ID))
-            {
+            let interfaces = device.blocks_mut(&NETWORK_INTERFACE);
+            for interface in interfaces.filter(|it| !it.has(&GLOBAL_ID)) {
                 findings.requires(ClusterVersion::V16, interface, "derived global-id");
                 if let Some((identity, vlan)) = identity.zip(interface.peek(&VLAN)) {
                     let (text, at) = (derive(identity, vlan).to_string(), interface.at);

@@ -22,21 +22,15 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         check_consistent_settings(&members, findings);
         check_advertises(group, &members, findings);
         let devices = members.iter().map(|(_, device)| *device);
-        tracking::check(
-            router,
-            group,
-            &devices.clone().collect::<Vec<_>>(),
-            findings,
-        );
+        let listed: Vec<_> = devices.clone().collect();
+        tracking::check(router, group, &listed, findings);
         if let Some(block) = group.block(&REVERT) {
             revert::check(block, devices.clone(), findings);
         }
         grouped.extend(devices);
     }
     for device in router.devices() {
-        let in_group = grouped
-            .iter()
-            .any(|member| core::ptr::eq(member.block, device.block));
+        let in_group = grouped.iter().any(|it| it.is(device));
         if let Some(vrrp) = device.vrrp
             && !in_group
         {
@@ -99,10 +93,7 @@ fn check_single_membership(
     findings: &mut Findings,
 ) {
     for (member, device) in members {
-        if grouped
-            .iter()
-            .any(|other| core::ptr::eq(other.block, device.block))
-        {
+        if grouped.iter().any(|it| it.is(device)) {
             findings.error(member.block_problem(
                 "it is a member of another redundancy-group already",
                 "remove it from one of the two",
@@ -163,10 +154,7 @@ fn check_both_halves_are_members(
         let Some(half) = router.other_half(device) else {
             continue; // Reported with the pair, or the only node.
         };
-        let is_member = members
-            .iter()
-            .any(|(_, other)| core::ptr::eq(other.block, half.block));
-        if !is_member {
+        if !members.iter().any(|(_, it)| it.is(half)) {
             findings.error(member.block_problem(
                 format!(
                     "its other half, {} {}, is not in the group",

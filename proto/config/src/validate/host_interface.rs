@@ -22,10 +22,8 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 
 fn check_device(device: &Device<'_>, findings: &mut Findings) {
     if let Some(vrrp) = device.vrrp {
-        findings.error(vrrp.block_problem(
-            "a host interface has no link to the other node",
-            "remove vrrp",
-        ));
+        let reason = "a host interface has no link to the other node";
+        findings.error(vrrp.block_problem(reason, "remove vrrp"));
     }
     let name: String = device.block.peek(&INTERFACE_NAME).unwrap_or_default();
     if name.starts_with("tandem-")
@@ -40,22 +38,14 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
     }
     for interface in &device.interfaces {
         if interface.vlan.is_some_and(|vlan| vlan != 0) {
-            findings.error(interface.block.leaf_problem(
-                &VLAN,
-                "a host interface is untagged",
-                "remove vlan",
-            ));
+            let reason = "a host interface is untagged";
+            findings.error(interface.block.leaf_problem(&VLAN, reason, "remove vlan"));
         }
-        for address in interface
-            .addresses
-            .iter()
-            .filter(|it| !it.block.has(&GATEWAY))
-        {
-            findings.error(address.block.leaf_problem(
-                &GATEWAY,
-                "Linux needs an address in this subnet",
-                "set gateway to the address for Linux",
-            ));
+        let addresses = interface.addresses.iter();
+        for address in addresses.filter(|it| !it.block.has(&GATEWAY)) {
+            let reason = "Linux needs an address in this subnet";
+            let next_step = "set gateway to the address for Linux";
+            findings.error(address.block.leaf_problem(&GATEWAY, reason, next_step));
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             };
             check_ports(entry, kind, findings);
             let is_open = check_sources(entry, &tenants, findings);
-            if entry.peek(&HOST_SERVICE_ENABLED) != Some(true) {
+            if !entry.is_true(&HOST_SERVICE_ENABLED) {
                 continue;
             }
             if !is_open {

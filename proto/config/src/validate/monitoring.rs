@@ -41,11 +41,8 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
                     "{} has no such label, so nothing of it would be kept",
                     metric.id()
                 );
-                findings.error(filter.leaf_problem(
-                    &PARAMETER,
-                    reason,
-                    "give that metric a profile of its own",
-                ));
+                let next_step = "give that metric a profile of its own";
+                findings.error(filter.leaf_problem(&PARAMETER, reason, next_step));
             }
         }
     }
@@ -59,7 +56,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
             &ROUTER_NAME_REGEX,
             &MESSAGE_REGEX,
         ];
-        if marks.iter().all(|leaf| shelf.words(leaf).next().is_none()) {
+        if marks.iter().all(|leaf| !shelf.has(leaf)) {
             let next_step =
                 "add a category, a severity, a node-name, a router-name or a message-regex";
             findings.error(shelf.block_problem("it has no match criteria", next_step));
@@ -76,11 +73,8 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
         ) && clear >= trigger
         {
             let reason = format!("it is not below {}, {trigger}", leaf.name);
-            findings.error(profile.leaf_problem(
-                &CLEAR_THRESHOLD,
-                reason,
-                "leave room between them, or the alarm flaps",
-            ));
+            let next_step = "leave room between them, or the alarm flaps";
+            findings.error(profile.leaf_problem(&CLEAR_THRESHOLD, reason, next_step));
             break;
         }
     }
@@ -93,11 +87,8 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
         }
         if used.peek(&PROFILE_RETENTION) > coarsest {
             let reason = "that tier is not enabled, or a finer one is not";
-            findings.warning(used.leaf_problem(
-                &PROFILE_RETENTION,
-                reason,
-                "enable it, or name a finer one",
-            ));
+            let next_step = "enable it, or name a finer one";
+            findings.warning(used.leaf_problem(&PROFILE_RETENTION, reason, next_step));
         }
     }
 }
@@ -142,11 +133,9 @@ impl TierSettings<'_> {
     fn check(self, findings: &mut Findings) {
         let (name, step) = (self.tier.as_str(), self.interval.1);
         if self.tier == Tier::Short && step > MAX_SAMPLE_INTERVAL {
-            findings.error(self.block.leaf_problem(
-                self.interval.0,
-                "samples are a minute apart at most",
-                "type 1s to 60s",
-            ));
+            let reason = "samples are a minute apart at most";
+            let next_step = "type 1s to 60s";
+            findings.error(self.block.leaf_problem(self.interval.0, reason, next_step));
         }
         let points = self.duration.1.as_secs() / step.as_secs();
         if !(MIN_POINTS..=MAX_POINTS).contains(&points) {
@@ -171,11 +160,8 @@ impl TierSettings<'_> {
                 finer.tier.as_str(),
                 format_span(finer.interval.1)
             );
-            findings.error(self.block.leaf_problem(
-                self.interval.0,
-                reason,
-                "make the one interval a multiple of the other",
-            ));
+            let next_step = "make the one interval a multiple of the other";
+            findings.error(self.block.leaf_problem(self.interval.0, reason, next_step));
         }
         if finer.duration.1 < step * 2 {
             let reason = format!(

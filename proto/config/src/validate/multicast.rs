@@ -78,7 +78,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
     let mut taken = BTreeMap::new();
     for service in authority
         .blocks(&SERVICE)
-        .filter(|it| it.peek(&SERVICE_ENABLED) == Some(true) && group_ranges(it).next().is_some())
+        .filter(|it| it.is_true(&SERVICE_ENABLED) && group_ranges(it).next().is_some())
     {
         for range in group_ranges(service) {
             if let Some(other) = taken
@@ -128,11 +128,7 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
     check_upstreams(router, &igmp, findings);
     check_upstreams(router, &mld, findings);
     for (entry, interface) in igmp.iter().filter(|(it, _)| !is_upstream(it)).chain(&pim) {
-        if !interface
-            .addresses
-            .iter()
-            .any(|it| it.ip.is_some_and(|ip| ip.is_ipv4()))
-        {
+        if !interface.has_address(true) {
             findings.error(entry.block_problem(
                 "the interface has no static IPv4 address",
                 "add an address to the network-interface",
@@ -150,11 +146,9 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
     }
     for (entry, interface) in &igmp {
         if is_upstream(entry) {
-            findings.error(entry.leaf_problem(
-                &UPSTREAM,
-                "the IGMP proxy cannot be combined with PIM",
-                "remove this entry, or pim",
-            ));
+            let reason = "the IGMP proxy cannot be combined with PIM";
+            let next_step = "remove this entry, or pim";
+            findings.error(entry.leaf_problem(&UPSTREAM, reason, next_step));
         } else if !pim.iter().any(|(_, it)| it.giid == interface.giid) {
             findings.error(entry.block_problem(
                 "it is not a PIM interface, so it would get no routes",
@@ -186,7 +180,7 @@ fn resolve<'a>(
 }
 
 fn is_upstream(entry: &Block) -> bool {
-    entry.peek(&UPSTREAM) == Some(true)
+    entry.is_true(&UPSTREAM)
 }
 
 fn check_upstreams(router: &Router<'_>, entries: &[Entry<'_>], findings: &mut Findings) {
@@ -199,11 +193,9 @@ fn check_upstreams(router: &Router<'_>, entries: &[Entry<'_>], findings: &mut Fi
             .nth(1)
     });
     if let Some((entry, _)) = second {
-        findings.error(entry.leaf_problem(
-            &UPSTREAM,
-            "a node can have only one upstream interface",
-            "keep one, or use PIM",
-        ));
+        let reason = "a node can have only one upstream interface";
+        let next_step = "keep one, or use PIM";
+        findings.error(entry.leaf_problem(&UPSTREAM, reason, next_step));
     }
 }
 
@@ -214,10 +206,8 @@ fn check_pim_interfaces(
     findings: &mut Findings,
 ) {
     if router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER) == Some(Placement::Both) {
-        findings.error(pim.block_problem(
-            "PIM runs only on the active node",
-            "set ha routing prefer active",
-        ));
+        let reason = "PIM runs only on the active node";
+        findings.error(pim.block_problem(reason, "set ha routing prefer active"));
     }
     if entries.len() > MAX_PIM_INTERFACES {
         findings.error(pim.block_problem(
@@ -239,10 +229,8 @@ fn check_pim_interfaces(
         .flat_map(|it| &it.interfaces)
         .map(|it| it.giid)
         .collect();
-    for (entry, _) in entries
-        .iter()
-        .filter(|(_, it)| elsewhere.contains(&it.giid))
-    {
+    let is_elsewhere = |(_, it): &&Entry<'_>| elsewhere.contains(&it.giid);
+    for (entry, _) in entries.iter().filter(is_elsewhere) {
         findings.error(entry.block_problem(
             "PIM moves with the first redundancy-group, and this interface with another",
             "move its device to the first group",
@@ -268,10 +256,8 @@ fn check_ranges(pim: &Block, findings: &mut Findings) {
         .blocks(&RP)
         .filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast))
     {
-        findings.error(entry.leaf_problem(
-            &RP_ADDRESS,
-            "it is not an IPv4 unicast address",
-            "type the address of the rendezvous point",
-        ));
+        let reason = "it is not an IPv4 unicast address";
+        let next_step = "type the address of the rendezvous point";
+        findings.error(entry.leaf_problem(&RP_ADDRESS, reason, next_step));
     }
 }

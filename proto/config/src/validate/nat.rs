@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::references::{self, cite};
-use super::view::Node;
-use super::view::Router;
+use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::TENANT;
@@ -83,10 +82,8 @@ pub(super) fn check<'a>(
     let mut public = Prefixes::default();
     for node in &router.nodes {
         let mut claimed = pooled.clone();
-        for block in node
-            .interfaces()
-            .flat_map(|it| it.block.blocks(&BIDIRECTIONAL_NAT))
-        {
+        let interfaces = node.interfaces();
+        for block in interfaces.flat_map(|it| it.block.blocks(&BIDIRECTIONAL_NAT)) {
             if let Some((local, remote)) = block.peek(&LOCAL_IP).zip(block.peek(&REMOTE_IP)) {
                 check_mapping(node, block, [local, remote], findings);
                 claimed.claim(local, block, findings);
@@ -200,22 +197,17 @@ fn check_mapping(
     findings: &mut Findings,
 ) {
     if local.hostmask() != remote.hostmask() {
-        findings.error(block.leaf_problem(
-            &REMOTE_IP,
-            format!("it differs from {local} in length or address family"),
-            "type two prefixes of the same size",
-        ));
+        let reason = format!("it differs from {local} in length or address family");
+        let next_step = "type two prefixes of the same size";
+        findings.error(block.leaf_problem(&REMOTE_IP, reason, next_step));
     }
     if block
         .words(&MAPPING_EGRESS)
         .any(|it| node.interface(&it.text).is_none())
     {
         findings.error_with(|| {
-            block.unknown_reference(
-                &MAPPING_EGRESS,
-                "network-interface",
-                node.interfaces().map(|it| it.name),
-            )
+            let known = node.interfaces().map(|it| it.name);
+            block.unknown_reference(&MAPPING_EGRESS, "network-interface", known)
         });
     }
 }
@@ -252,7 +244,7 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
     for (block, leaf) in interfaces.chain(next_hops(router).map(|it| (it, &HOP_POOL))) {
         references::check(block, leaf, (router.block, &NAT_POOL), findings);
         used.extend(block.words(leaf).map(|it| it.text.as_str()));
-        if block.has(&EGRESS_POOL) && block.peek(&SOURCE_NAT) == Some(true) {
+        if block.has(&EGRESS_POOL) && block.is_true(&SOURCE_NAT) {
             findings.error(block.leaf_problem(
                 leaf,
                 "the interface has source-nat already",
@@ -260,11 +252,8 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
             ));
         }
     }
-    for pool in router
-        .block
-        .blocks(&NAT_POOL)
-        .filter(|it| !used.contains(it.key()))
-    {
+    let pools = router.block.blocks(&NAT_POOL);
+    for pool in pools.filter(|it| !used.contains(it.key())) {
         findings.warning(pool.block_problem(
             "it has no effect: no network-interface or next-hop names it",
             "name it in egress-source-nat-pool or source-nat-pool, or remove it",

@@ -31,11 +31,9 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         &SESSION_PROCESSOR_COUNT,
     ] {
         if !has_same_value(first.block, second.block, leaf) {
-            findings.error(second.block.leaf_problem(
-                leaf,
-                format!("it differs from node {}", first.name),
-                "type the same on both nodes",
-            ));
+            let reason = format!("it differs from node {}", first.name);
+            let next_step = "type the same on both nodes";
+            findings.error(second.block.leaf_problem(leaf, reason, next_step));
         }
     }
 }
@@ -43,7 +41,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 fn check_processors(node: &Node<'_>, findings: &mut Findings) {
     let scaling: Option<bool> = node.block.peek(&SESSION_SETUP_SCALING);
     let mode: Option<ProcessorMode> = node.block.peek(&SESSION_PROCESSOR_MODE);
-    let counted = node.block.words(&SESSION_PROCESSOR_COUNT).next().is_some();
+    let counted = node.block.has(&SESSION_PROCESSOR_COUNT);
     match mode {
         Some(ProcessorMode::Manual) if scaling == Some(false) => {
             findings.error(node.block.leaf_problem(

@@ -132,10 +132,8 @@ fn compare_lists<'a>(
         .iter()
         .filter(|other| !of_ours.contains_key(&canonical_keys(other)))
     {
-        findings.error(extra.block_problem(
-            "the other half does not have it",
-            "type the same in both halves",
-        ));
+        let reason = "the other half does not have it";
+        findings.error(extra.block_problem(reason, "type the same in both halves"));
     }
     for block in ours {
         match of_theirs.get(&canonical_keys(block)) {

@@ -112,11 +112,7 @@ pub(super) fn local_waypoint<'i, 'a>(
 
 /// The neighborhoods in which an interface can have peers; none unless it has `inter-router-security`.
 fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Block> {
-    let has_security = interface
-        .block
-        .words(&INTER_ROUTER_SECURITY)
-        .next()
-        .is_some();
+    let has_security = interface.block.has(&INTER_ROUTER_SECURITY);
     interface
         .block
         .blocks(&NEIGHBORHOOD)
@@ -264,7 +260,7 @@ fn check_path(
             "it names this router itself",
             "type the other router's name",
         )
-    } else if router.interfaces().any(|it| it.owns(remote)) {
+    } else if router.owns(remote) {
         (
             "the peer's address is one of this router",
             "type the other router's address",

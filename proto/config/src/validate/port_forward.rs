@@ -48,7 +48,7 @@ pub(super) fn check(
     let mut forwarded = Vec::new();
     for (service, routes) in services
         .values()
-        .filter(|(it, _)| it.peek(&SERVICE_ENABLED) == Some(true))
+        .filter(|(it, _)| it.is_true(&SERVICE_ENABLED))
     {
         let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
         check_unmapped(service, is_forward, mapped, findings);
@@ -85,11 +85,9 @@ fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mu
                 .get(&target)
                 .is_some_and(|(usage, _)| *usage != Use::Gateway))
     {
-        findings.error(route.leaf_problem(
-            &NAT_TARGET,
-            "it is not the address of another host",
-            "type the server's address",
-        ));
+        let reason = "it is not the address of another host";
+        let next_step = "type the server's address";
+        findings.error(route.leaf_problem(&NAT_TARGET, reason, next_step));
     }
     let has_ports = |claim: &Option<ProtocolPorts>| {
         matches!(
@@ -98,11 +96,9 @@ fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mu
         )
     };
     if route.has(&PORT_TARGET) && !matched_ports(service).iter().all(has_ports) {
-        findings.error(route.leaf_problem(
-            &PORT_TARGET,
-            format!("{} includes protocols without ports", cite(service)),
-            "limit the service to transport tcp or udp",
-        ));
+        let reason = format!("{} includes protocols without ports", cite(service));
+        let next_step = "limit the service to transport tcp or udp";
+        findings.error(route.leaf_problem(&PORT_TARGET, reason, next_step));
     }
 }
 
@@ -113,7 +109,7 @@ fn check_unmapped(
     mapped: &Prefixes<'_>,
     findings: &mut Findings,
 ) {
-    for prefix in service.all::<IpNet>(&SERVICE_ADDRESS).unwrap_or_default() {
+    for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
         if let Some((_, other)) = mapped
             .overlapping(prefix)
             .filter(|(remote, _)| remote.contains(&prefix))
@@ -149,7 +145,7 @@ fn public_sides<'a>(
     };
     let is_ipv4 = |public: &Public<'_>| !matches!(public, Public::Prefix(IpNet::V6(_)));
     let mut all = BTreeSet::new();
-    for prefix in service.all::<IpNet>(&SERVICE_ADDRESS).unwrap_or_default() {
+    for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
         all.insert(Public::Prefix(prefix));
         if !is_served(prefix.addr().is_ipv4()) {
             findings.error(service.block_problem(
@@ -185,11 +181,9 @@ fn public_sides<'a>(
     all.retain(|it| is_served(is_ipv4(it)));
     for route in deliveries {
         if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
-            findings.error(route.leaf_problem(
-                &NAT_TARGET,
-                format!("{} has no address of this family", cite(service)),
-                "NAT does not translate between IPv4 and IPv6",
-            ));
+            let reason = format!("{} has no address of this family", cite(service));
+            let next_step = "NAT does not translate between IPv4 and IPv6";
+            findings.error(route.leaf_problem(&NAT_TARGET, reason, next_step));
         }
     }
     all

@@ -21,7 +21,6 @@ use crate::value::canonical_keys;
 /// A router and the placement of its routing stack.
 struct Rules<'a> {
     router: &'a Router<'a>,
-
     placement: Placement,
 }
 
@@ -40,16 +39,14 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     route_policy::check(routing, findings);
     loopback::check(router, routing, rules.placement, findings);
     let mut protocols = routing.blocks(&bgp::BGP).chain(routing.blocks(&ospf::OSPF));
-    if protocols.next().is_some() && routing.words(&ROUTER_ID).next().is_none() {
+    if protocols.next().is_some() && !routing.has(&ROUTER_ID) {
         findings.error(routing.missing(&ROUTER_ID));
     }
     check_dotted_quad(routing, &ROUTER_ID, findings);
     if routing.peek(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
-        findings.error(routing.leaf_problem(
-            &ROUTER_ID,
-            "it is not a valid router ID",
-            "type an IPv4 address of this router",
-        ));
+        let reason = "it is not a valid router ID";
+        let next_step = "type an IPv4 address of this router";
+        findings.error(routing.leaf_problem(&ROUTER_ID, reason, next_step));
     }
     for block in routing.blocks(&bgp::BGP) {
         rules.check_bgp(block, findings);
@@ -81,18 +78,15 @@ impl Rules<'_> {
     fn check_neighbor(&self, neighbor: &Block, findings: &mut Findings) {
         for leaf in [&bgp::PREFIXES_WARNING, &bgp::PREFIXES_RESTART] {
             if neighbor.has(leaf) && !neighbor.has(&bgp::MAXIMUM_PREFIXES) {
-                findings.warning(neighbor.leaf_problem(
-                    leaf,
-                    "it has no effect without a limit",
-                    "add maximum-prefixes",
-                ));
+                let reason = "it has no effect without a limit";
+                findings.warning(neighbor.leaf_problem(leaf, reason, "add maximum-prefixes"));
             }
         }
         let Some(address) = neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {
             return;
         };
         let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        let is_own = self.router.interfaces().any(|it| it.owns(address));
+        let is_own = self.router.owns(address);
         if is_own || is_link_local || address.is_multicast() || address.is_unspecified() {
             return findings.error(neighbor.block_problem(
                 "it is this router's own address, a link-local one or not a host address",
@@ -103,7 +97,7 @@ impl Rules<'_> {
         let mut near = interfaces
             .filter(|it| it.subnet_of(address).is_some())
             .peekable();
-        if near.peek().is_none() && neighbor.words(&bgp::MULTIHOP).next().is_none() {
+        if near.peek().is_none() && !neighbor.has(&bgp::MULTIHOP) {
             findings.error(neighbor.block_problem(
                 "it is in no subnet of any interface",
                 "type the address of a neighbour on a connected subnet, or add multihop-ttl",
@@ -134,15 +128,11 @@ impl Rules<'_> {
             for entry in area.blocks(&ospf::INTERFACE) {
                 check_unique_keys(entry, &ospf::MESSAGE_DIGEST_KEY, findings);
                 ospf_options::check_authentication(entry, is_v6, findings);
-                match self
-                    .router
-                    .named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)
-                {
+                let router = self.router;
+                match router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE) {
                     Ok(interface) if !seen.insert(interface.giid) => {
-                        findings.error(entry.block_problem(
-                            "it is in an area already, itself or by its other half",
-                            "keep one entry",
-                        ));
+                        let reason = "it is in an area already, itself or by its other half";
+                        findings.error(entry.block_problem(reason, "keep one entry"));
                     }
                     Ok(interface) => self.check_interface(entry, interface, is_v6, findings),
                     Err(problem) => findings.error(problem),
@@ -158,8 +148,7 @@ impl Rules<'_> {
         is_v6: bool,
         findings: &mut Findings,
     ) {
-        let mut addresses = interface.addresses.iter().filter_map(|it| it.ip);
-        if !addresses.any(|ip| ip.is_ipv6() == is_v6) {
+        if !interface.has_address(!is_v6) {
             findings.error(entry.block_problem(
                 "it has no address of the IP version that this OSPF is for",
                 "give it one, or take the other version",
@@ -168,18 +157,16 @@ impl Rules<'_> {
         let [hello, dead] =
             [&ospf::HELLO_INTERVAL, &ospf::DEAD_INTERVAL].map(|it| entry.peek::<u16>(it));
         if hello.zip(dead).is_some_and(|(hello, dead)| dead <= hello) {
-            findings.error(entry.leaf_problem(
-                &ospf::DEAD_INTERVAL,
-                "it expires before the next hello",
-                "type four times the hello-interval",
-            ));
+            let reason = "it expires before the next hello";
+            let next_step = "type four times the hello-interval";
+            findings.error(entry.leaf_problem(&ospf::DEAD_INTERVAL, reason, next_step));
         }
         match self.placement {
             Placement::Both if self.router.nodes.len() > 1 => findings.error(entry.block_problem(
                 "both nodes would speak OSPF under one router-id",
                 "set ha routing prefer active",
             )),
-            _ if entry.peek(&ospf::PASSIVE) == Some(true) => {}
+            _ if entry.is_true(&ospf::PASSIVE) => {}
             Placement::Both if interface.shared => findings.error(entry.block_problem(
                 "neighbors would send packets to this router while it stands by",
                 "add passive true, or set ha routing prefer active",
@@ -228,24 +215,17 @@ fn check_sources(block: &Block, own: RouteSource, findings: &mut Findings) {
 /// Reports list entries whose keys differ only in notation, which FRR would treat as one entry.
 fn check_unique_keys(block: &Block, list: &'static Branch, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for entry in block
-        .blocks(list)
-        .filter(|it| !seen.insert(canonical_keys(it)))
-    {
-        findings.error(entry.block_problem(
-            "it duplicates an entry in another notation",
-            "keep one of the two",
-        ));
+    let entries = block.blocks(list);
+    for entry in entries.filter(|it| !seen.insert(canonical_keys(it))) {
+        let reason = "it duplicates an entry in another notation";
+        findings.error(entry.block_problem(reason, "keep one of the two"));
     }
 }
 
 /// Checks that `leaf` is a 32-bit ID in IPv4 notation, and not an IPv6 address.
 fn check_dotted_quad(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if block.peek(leaf).is_some_and(|id: IpAddr| id.is_ipv6()) {
-        findings.error(block.leaf_problem(
-            leaf,
-            "it has more than 32 bits",
-            "type an IPv4 address",
-        ));
+        let reason = "it has more than 32 bits";
+        findings.error(block.leaf_problem(leaf, reason, "type an IPv4 address"));
     }
 }

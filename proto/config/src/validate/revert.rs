@@ -24,12 +24,10 @@ pub(super) fn check<'a>(
         RevertPolicy::AtWindow => &[],
     };
     for leaf in unread {
-        if revert.words(leaf).next().is_some() {
-            findings.error(revert.leaf_problem(
-                leaf,
-                "the policy does not use it",
-                "remove it, or choose when-ready or at-window",
-            ));
+        if revert.has(leaf) {
+            let reason = "the policy does not use it";
+            let next_step = "remove it, or choose when-ready or at-window";
+            findings.error(revert.leaf_problem(leaf, reason, next_step));
         }
     }
     let priority = |device: &Device<'_>| device.vrrp?.peek::<u8>(&PRIORITY);
@@ -38,21 +36,17 @@ pub(super) fn check<'a>(
         && policy != RevertPolicy::Never
         && priorities.all(|priority| priority == first)
     {
-        findings.warning(revert.leaf_problem(
-            &REVERT_POLICY,
-            "both nodes have the same priority, so neither is preferred",
-            "give the preferred node a higher priority",
-        ));
+        let reason = "both nodes have the same priority, so neither is preferred";
+        let next_step = "give the preferred node a higher priority";
+        findings.warning(revert.leaf_problem(&REVERT_POLICY, reason, next_step));
     }
     let preempts = |device: &Device<'_>| {
         let preempt = device.vrrp.and_then(|vrrp| vrrp.peek(&PREEMPT));
         preempt == Some(true)
     };
     if policy != RevertPolicy::Never && members.any(preempts) {
-        findings.error(revert.leaf_problem(
-            &REVERT_POLICY,
-            "preempt is on in the group, which takes the role back at once",
-            "set preempt false, or remove the policy",
-        ));
+        let reason = "preempt is on in the group, which takes the role back at once";
+        let next_step = "set preempt false, or remove the policy";
+        findings.error(revert.leaf_problem(&REVERT_POLICY, reason, next_step));
     }
 }

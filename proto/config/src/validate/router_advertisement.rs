@@ -16,7 +16,7 @@ const MAX_DNS_ENTRIES: usize = 4;
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
-        let is_enabled = interface.block.peek(&ROUTER_ADVERTISEMENT) == Some(true);
+        let is_enabled = interface.block.is_true(&ROUTER_ADVERTISEMENT);
         if is_enabled {
             check_prefixes(interface, findings);
         }
@@ -48,11 +48,9 @@ fn check_prefixes(interface: &Interface<'_>, findings: &mut Findings) {
         ));
     };
     if addresses.all(|it| it.subnet.is_some_and(|net| net.prefix_len() != 64)) {
-        findings.warning(first.block.leaf_problem(
-            &PREFIX_LENGTH,
-            "SLAAC needs a /64, so hosts will not configure an address",
-            "use prefix-length 64",
-        ));
+        let reason = "SLAAC needs a /64, so hosts will not configure an address";
+        let next_step = "use prefix-length 64";
+        findings.warning(first.block.leaf_problem(&PREFIX_LENGTH, reason, next_step));
     }
 }
 
@@ -65,11 +63,9 @@ fn check_lifetimes(options: &Block, findings: &mut Findings) {
         &RA_PREFERRED_LIFETIME,
     ] {
         if seconds(leaf).is_some_and(|lifetime| (1..interval).contains(&lifetime)) {
-            findings.error(options.leaf_problem(
-                leaf,
-                "it would expire between two advertisements",
-                format!("use at least max-interval ({interval})"),
-            ));
+            let reason = "it would expire between two advertisements";
+            let next_step = format!("use at least max-interval ({interval})");
+            findings.error(options.leaf_problem(leaf, reason, next_step));
         }
     }
     if let Some(valid) = seconds(&RA_VALID_LIFETIME)

@@ -84,11 +84,9 @@ pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
             let first: Option<u16> = range.peek(&START_PORT);
             let last: Option<u16> = range.peek(&END_PORT);
             if first.zip(last).is_some_and(|(first, last)| last < first) {
-                findings.error(range.leaf_problem(
-                    &END_PORT,
-                    "the range ends before it starts",
-                    "type an end-port that is not below start-port",
-                ));
+                let reason = "the range ends before it starts";
+                let next_step = "type an end-port that is not below start-port";
+                findings.error(range.leaf_problem(&END_PORT, reason, next_step));
             }
         }
     }
@@ -115,11 +113,8 @@ pub(super) fn check_sources(
             });
         }
         if let Some(first) = sources.insert((source.tenant, source.prefix), access.key()) {
-            findings.error(access.leaf_problem(
-                &SOURCE,
-                format!("the access-policy {first} has the same source"),
-                "keep one of the two",
-            ));
+            let reason = format!("the access-policy {first} has the same source");
+            findings.error(access.leaf_problem(&SOURCE, reason, "keep one of the two"));
         }
     }
     allows_any
@@ -137,11 +132,7 @@ pub(super) fn is_deny_rule(service: &Block) -> bool {
 fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
     let allows_any = check_sources(service, tenants, findings);
     let private = service.peek(&SCOPE) == Some(Scope::Private);
-    if private
-        && !allows_any
-        && !is_deny_rule(service)
-        && service.peek(&SERVICE_ENABLED) == Some(true)
-    {
+    if private && !allows_any && !is_deny_rule(service) && service.is_true(&SERVICE_ENABLED) {
         findings.warning(service.block_problem(
             "it is private and no access-policy allows any source, so it is unusable",
             "add an access-policy with a tenant, or set scope public",
@@ -183,7 +174,7 @@ pub(super) fn matched_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
 /// the narrower wins.
 fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
     let mut taken: BTreeMap<(IpNet, Option<ProtocolPorts>), &str> = BTreeMap::new();
-    let enabled = |service: &&Block| service.peek(&SERVICE_ENABLED) == Some(true);
+    let enabled = |service: &&Block| service.is_true(&SERVICE_ENABLED);
     for service in authority.blocks(&SERVICE).filter(enabled) {
         let prefixes: BTreeSet<IpNet> = service
             .words(&SERVICE_ADDRESS)

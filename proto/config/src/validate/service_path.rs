@@ -46,23 +46,16 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             );
         }
         for probe in detection.blocks(&PROBE) {
-            references::check(
-                probe,
-                &PROFILE_NAME,
-                (router.block, &PROBE_PROFILE),
-                findings,
-            );
-            let Some(profile) = resolve(probe, &PROFILE_NAME, (router.block, &PROBE_PROFILE))
-            else {
+            let profiles = (router.block, &PROBE_PROFILE);
+            references::check(probe, &PROFILE_NAME, profiles, findings);
+            let Some(profile) = resolve(probe, &PROFILE_NAME, profiles) else {
                 continue;
             };
             used.insert(profile.key());
             if shares_family(authority, route, profile) == Some(false) {
-                findings.error(probe.leaf_problem(
-                    &PROFILE_NAME,
-                    "it has no probe-address of the route's address family",
-                    "add one to the profile",
-                ));
+                let reason = "it has no probe-address of the route's address family";
+                let next_step = "add one to the profile";
+                findings.error(probe.leaf_problem(&PROFILE_NAME, reason, next_step));
             }
         }
     }
@@ -79,11 +72,9 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
 
 fn check_rank(route: &Block, findings: &mut Findings) {
     if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_VECTOR) {
-        findings.error(route.leaf_problem(
-            &ROUTE_VECTOR,
-            "the route has a priority already",
-            "keep one of the two",
-        ));
+        let reason = "the route has a priority already";
+        let next_step = "keep one of the two";
+        findings.error(route.leaf_problem(&ROUTE_VECTOR, reason, next_step));
     }
     if has_paths(route) {
         return;
@@ -120,16 +111,13 @@ fn shares_family(authority: &Block, route: &Block, profile: &Block) -> Option<bo
 
 fn check_addresses(router: &Router<'_>, profile: &Block, findings: &mut Findings) {
     if profile.words(&PROBE_ADDRESS).count() > MAX_PROBE_ADDRESSES {
-        findings.error(profile.block_problem(
-            format!("it has more than {MAX_PROBE_ADDRESSES} addresses"),
-            "remove some",
-        ));
+        let reason = format!("it has more than {MAX_PROBE_ADDRESSES} addresses");
+        findings.error(profile.block_problem(reason, "remove some"));
         return;
     }
     for word in profile.words(&PROBE_ADDRESS) {
-        if word.text.parse().is_ok_and(|ip: IpAddr| {
-            !is_unicast(ip.into()) || router.interfaces().any(|it| it.owns(ip))
-        }) {
+        let is_unusable = |ip: IpAddr| !is_unicast(ip.into()) || router.owns(ip);
+        if word.text.parse().is_ok_and(is_unusable) {
             let fault = InvalidValue::new(
                 "it is not the address of another host",
                 "type a host that answers pings",

@@ -44,7 +44,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             check_combination(routes, findings);
             check_families(router, routes, service, findings);
         }
-        let enabled = service.peek(&SERVICE_ENABLED) == Some(true);
+        let enabled = service.is_true(&SERVICE_ENABLED);
         if enabled
             && !delivered.contains_key(name)
             && !super::service::is_deny_rule(service)
@@ -65,11 +65,8 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
 fn check_combination(routes: &[&Block], findings: &mut Findings) {
     let [first, others @ ..] = routes else { return };
     for route in others {
-        findings.requires(
-            types::ClusterVersion::V16,
-            route,
-            "several routes for one service",
-        );
+        let feature = "several routes for one service";
+        findings.requires(types::ClusterVersion::V16, route, feature);
         if !(has_paths(first) && has_paths(route)) {
             findings.error(route.leaf_problem(
                 &SERVICE_NAME,
@@ -89,17 +86,19 @@ pub(super) fn has_paths(route: &Block) -> bool {
 }
 
 fn check_delivery(route: &Block, findings: &mut Findings) {
-    let learned = route.peek(&USE_LEARNED_ROUTES) == Some(true);
+    let learned = route.is_true(&USE_LEARNED_ROUTES);
     let hops = route.block(&NEXT_HOP).is_some();
     let peers = route.block(&ROUTE_PEER).is_some();
-    let ways = [
+    let methods = [
         (learned, "use-learned-routes"),
         (hops, "next-hop"),
         (peers, "peer"),
         (route.has(&NAT_TARGET) && !learned && !hops, "nat-target"),
     ];
-    let mut ways = ways.into_iter().filter_map(|(is, way)| is.then_some(way));
-    match (ways.next(), ways.next()) {
+    let mut methods = methods
+        .into_iter()
+        .filter_map(|(is, method)| is.then_some(method));
+    match (methods.next(), methods.next()) {
         (Some(one), Some(other)) => findings.error(route.block_problem(
             format!("it has two delivery methods: {one} and {other}"),
             "keep one of the two",
@@ -147,17 +146,13 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
         return;
     };
     if interface.owns(gateway) {
-        findings.error(hop.leaf_problem(
-            &GATEWAY_IP,
-            "it is an address of the interface itself",
-            "type the neighbour's address",
-        ));
+        let reason = "it is an address of the interface itself";
+        let next_step = "type the neighbour's address";
+        findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
     } else if interface.subnet_of(gateway).is_none() {
-        findings.error(hop.leaf_problem(
-            &GATEWAY_IP,
-            format!("it is in no subnet of {}", interface.name),
-            "type the address of a neighbour on this interface's link",
-        ));
+        let reason = format!("it is in no subnet of {}", interface.name);
+        let next_step = "type the address of a neighbour on this interface's link";
+        findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
     }
 }
 
@@ -174,7 +169,7 @@ fn warn_of_missing_gateway(
     }
     let destinations: Vec<IpNet> = match route.peek::<IpAddr>(&NAT_TARGET) {
         Some(target) => vec![target.into()],
-        None => service.all(&SERVICE_ADDRESS).unwrap_or_default(),
+        None => service.peek_all(&SERVICE_ADDRESS),
     };
     let is_unreachable = |prefix: &&IpNet| {
         let v4 = prefix.addr().is_ipv4();
@@ -210,7 +205,7 @@ fn check_families(
     service: &Block,
     findings: &mut Findings,
 ) {
-    let prefixes: Vec<IpNet> = service.all(&SERVICE_ADDRESS).unwrap_or_default();
+    let prefixes: Vec<IpNet> = service.peek_all(&SERVICE_ADDRESS);
     let offers = |route: &Block, v4| match route.peek::<IpAddr>(&NAT_TARGET) {
         Some(target) => target.is_ipv4() == v4,
         None => prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4),
@@ -219,13 +214,8 @@ fn check_families(
         .iter()
         .flat_map(|route| route.blocks(&NEXT_HOP).map(move |hop| (*route, hop)))
         .filter_map(|(route, hop)| {
-            Some((
-                route,
-                hop,
-                router
-                    .named_interface(hop, &HOP_NODE, &HOP_INTERFACE)
-                    .ok()?,
-            ))
+            let interface = router.named_interface(hop, &HOP_NODE, &HOP_INTERFACE);
+            Some((route, hop, interface.ok()?))
         })
         .collect();
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
@@ -248,16 +238,11 @@ fn check_families(
 
 /// Whether the interface has an address of this family, or gets one by DHCP.
 pub(super) fn has_family(interface: &Interface<'_>, v4: bool) -> bool {
-    v4 && super::dhcp::is_client(interface.block)
-        || interface
-            .addresses
-            .iter()
-            .filter_map(|it| it.ip)
-            .any(|ip| ip.is_ipv4() == v4)
+    v4 && super::dhcp::is_client(interface.block) || interface.has_address(v4)
 }
 
 fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
-    let prefixes: Vec<IpNet> = service.all(&SERVICE_ADDRESS).unwrap_or_default();
+    let prefixes: Vec<IpNet> = service.peek_all(&SERVICE_ADDRESS);
     if let Some(gateway) = hop.peek::<IpAddr>(&GATEWAY_IP)
         && !prefixes.is_empty()
         && prefixes
@@ -265,11 +250,9 @@ fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
             .all(|it| it.addr().is_ipv4() != gateway.is_ipv4())
     {
         let family = if gateway.is_ipv4() { "IPv4" } else { "IPv6" };
-        findings.error(hop.leaf_problem(
-            &GATEWAY_IP,
-            format!("service {} offers no {family}", service.key()),
-            "type a gateway of the service's family, or leave it out",
-        ));
+        let reason = format!("service {} offers no {family}", service.key());
+        let next_step = "type a gateway of the service's family, or leave it out";
+        findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
     }
 }
 
@@ -308,19 +291,13 @@ fn warn_of_unused_gateways(
         .map(|it| it.path.as_str())
         .collect();
     // Replies of inbound sessions use the gateway.
-    let has_inbound_nat = router
-        .block
-        .blocks(&SERVICE_ROUTE)
-        .any(|it| it.has(&NAT_TARGET))
+    let mut service_routes = router.block.blocks(&SERVICE_ROUTE);
+    let has_inbound_nat = service_routes.any(|it| it.has(&NAT_TARGET))
         || router
             .interfaces()
             .any(|it| it.block.block(&BIDIRECTIONAL_NAT).is_some());
     for interface in router.interfaces() {
-        let has_peers = interface
-            .block
-            .words(&INTER_ROUTER_SECURITY)
-            .next()
-            .is_some();
+        let has_peers = interface.block.has(&INTER_ROUTER_SECURITY);
         let used = has_peers
             || has_inbound_nat
             || interface.is_host
@@ -330,12 +307,8 @@ fn warn_of_unused_gateways(
                 .iter()
                 .any(|it| it.block.block(&ADDRESS_HOST_SERVICE).is_some())
             || egress_interfaces.contains(interface.block.path.as_str());
-        for address in interface
-            .addresses
-            .iter()
-            .filter(|address| address.gateway.is_some())
-        {
-            if !used {
+        for address in &interface.addresses {
+            if !used && address.gateway.is_some() {
                 findings.warning(address.block.leaf_problem(
                     &GATEWAY,
                     "it has no effect: no service-route has a next-hop through this interface",

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::view::Router;
+use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::router::{HOP_INTERFACE, REDUNDANCY_GROUP, TRACK, TRACK_ADDRESS};
@@ -31,14 +31,10 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 }
 
 fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
-    let gateway = route.words(&STATIC_NEXT_HOP).next().is_some();
+    let gateway = route.has(&STATIC_NEXT_HOP);
     let on_link = route.block(&NEXT_HOP_INTERFACE).is_some();
-    let blackhole = route.peek(&BLACKHOLE) == Some(true);
-    match [gateway, on_link, blackhole]
-        .iter()
-        .filter(|given| **given)
-        .count()
-    {
+    let blackhole = route.is_true(&BLACKHOLE);
+    match u8::from(gateway) + u8::from(on_link) + u8::from(blackhole) {
         0 => findings.error(route.block_problem(
             "it has no target",
             "add next-hop, next-hop-interface or blackhole true",
@@ -53,12 +49,10 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
         check_gateway(router, route, next_hop, findings);
     }
     for leaf in [&RECURSIVE, &TRACKED] {
-        if !gateway && route.peek(leaf) == Some(true) {
-            findings.error(route.leaf_problem(
-                leaf,
-                "there is no next-hop",
-                "add one, or leave this out",
-            ));
+        if !gateway && route.is_true(leaf) {
+            let reason = "there is no next-hop";
+            let next_step = "add one, or leave this out";
+            findings.error(route.leaf_problem(leaf, reason, next_step));
         }
     }
     check_tracked(router, route, findings);
@@ -67,42 +61,33 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
 
 fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     let next_hop: Option<IpAddr> = route.peek(&STATIC_NEXT_HOP);
-    let Some(next_hop) = next_hop.filter(|_| route.peek(&TRACKED) == Some(true)) else {
+    let Some(next_hop) = next_hop.filter(|_| route.is_true(&TRACKED)) else {
         return;
     };
     let groups = router.block.blocks(&REDUNDANCY_GROUP);
     let mut tracked = groups.flat_map(|group| group.blocks(&TRACK));
     if !tracked.any(|track| track.peek(&TRACK_ADDRESS) == Some(next_hop)) {
-        findings.error(route.leaf_problem(
-            &TRACKED,
-            format!("{next_hop} is not tracked"),
-            format!("add track {next_hop} to the redundancy-group of its interface"),
-        ));
+        let reason = format!("{next_hop} is not tracked");
+        let next_step = format!("add track {next_hop} to the redundancy-group of its interface");
+        findings.error(route.leaf_problem(&TRACKED, reason, next_step));
     }
 }
 
 fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings: &mut Findings) {
     let prefix: Option<IpNet> = route.peek(&DESTINATION_PREFIX);
     if prefix.is_some_and(|prefix| prefix.addr().is_ipv4() != next_hop.is_ipv4()) {
-        findings.error(route.leaf_problem(
-            &STATIC_NEXT_HOP,
-            "prefix and next-hop are of different IP versions",
-            "type a next-hop of the prefix's version",
-        ));
+        let reason = "prefix and next-hop are of different IP versions";
+        let next_step = "type a next-hop of the prefix's version";
+        findings.error(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
         return;
     }
-    if let Some(owner) = router
-        .interfaces()
-        .find(|interface| interface.owns(next_hop))
-    {
-        findings.error(route.leaf_problem(
-            &STATIC_NEXT_HOP,
-            format!("it is an address of {} on node {}", owner.name, owner.node),
-            "type the neighbour's address",
-        ));
+    if let Some(owner) = router.interfaces().find(|it| it.owns(next_hop)) {
+        let reason = format!("it is an address of {} on node {}", owner.name, owner.node);
+        let next_step = "type the neighbour's address";
+        findings.error(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
         return;
     }
-    if route.peek(&RECURSIVE) == Some(true) {
+    if route.is_true(&RECURSIVE) {
         return;
     }
     let (able, unable): (Vec<_>, Vec<_>) = router.nodes.iter().partition(|node| {
@@ -148,11 +133,8 @@ fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if nodes.is_empty() {
         return;
     }
-    for node in router
-        .nodes
-        .iter()
-        .filter(|node| !nodes.contains(&node.name))
-    {
+    let is_missing = |node: &&Node<'_>| !nodes.contains(&node.name);
+    for node in router.nodes.iter().filter(is_missing) {
         findings.warning(route.block_problem(
             format!(
                 "node {} has no interface for it, so it lacks this route",

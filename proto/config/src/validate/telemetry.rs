@@ -23,18 +23,14 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
         check_endpoint(block, &endpoint, findings);
     }
     if block.has(&KEY_FILE) && !block.has(&CERTIFICATE_FILE) {
-        findings.error(block.leaf_problem(
-            &KEY_FILE,
-            "the key has no certificate",
-            "add client-certificate-file",
-        ));
+        let reason = "the key has no certificate";
+        let next_step = "add client-certificate-file";
+        findings.error(block.leaf_problem(&KEY_FILE, reason, next_step));
     }
     for list in [&HEADER, &ATTRIBUTE] {
         if let Some(entry) = block.blocks(list).nth(MAX_ENTRIES) {
-            findings.error(entry.block_problem(
-                format!("the list has more than {MAX_ENTRIES} entries"),
-                "delete some",
-            ));
+            let reason = format!("the list has more than {MAX_ENTRIES} entries");
+            findings.error(entry.block_problem(reason, "delete some"));
         }
     }
     let mut names = BTreeSet::new();
@@ -42,18 +38,14 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
         if types::otlp::is_reserved_header(header.key()) {
             findings.error(header.block_problem("the exporter controls this header", "delete it"));
         } else if !names.insert(header.key().to_ascii_lowercase()) {
-            findings.error(header.block_problem(
-                "another header differs only in letter case",
-                "delete one of them",
-            ));
+            let reason = "another header differs only in letter case";
+            findings.error(header.block_problem(reason, "delete one of them"));
         }
     }
     for attribute in block.blocks(&ATTRIBUTE) {
         if attribute.key().starts_with("tandem.") || attribute.key() == "service.instance.id" {
-            findings.error(attribute.block_problem(
-                "the name is reserved for identifying the node",
-                "choose another name",
-            ));
+            let reason = "the name is reserved for identifying the node";
+            findings.error(attribute.block_problem(reason, "choose another name"));
         }
     }
 }
@@ -64,26 +56,18 @@ fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
     }
     for suffix in ["/v1/metrics", "/v1/traces", "/v1/logs"] {
         if let Some(base) = endpoint.trim_end_matches('/').strip_suffix(suffix) {
-            findings.error(block.leaf_problem(
-                &ENDPOINT,
-                format!("the exporter appends {suffix}"),
-                format!("type {base}"),
-            ));
+            let reason = format!("the exporter appends {suffix}");
+            let next_step = format!("type {base}");
+            findings.error(block.leaf_problem(&ENDPOINT, reason, next_step));
         }
     }
     if endpoint.starts_with("http://") {
         if block.has(&CERTIFICATE_FILE) {
-            findings.error(block.leaf_problem(
-                &ENDPOINT,
-                "a client certificate needs TLS",
-                "use https",
-            ));
+            let reason = "a client certificate needs TLS";
+            findings.error(block.leaf_problem(&ENDPOINT, reason, "use https"));
         } else if block.block(&HEADER).is_some() {
-            findings.warning(block.leaf_problem(
-                &ENDPOINT,
-                "the headers are sent unencrypted",
-                "use https",
-            ));
+            let reason = "the headers are sent unencrypted";
+            findings.warning(block.leaf_problem(&ENDPOINT, reason, "use https"));
         }
     }
 }

@@ -44,7 +44,7 @@ fn check_duplicate_members(authority: &Block, findings: &mut Findings) {
     let mut claims: BTreeMap<(&str, IpNet), &str> = BTreeMap::new();
     for tenant in authority.blocks(&TENANT) {
         for member in tenant.blocks(&TENANT_MEMBER) {
-            for prefix in member.all::<IpNet>(&MEMBER_ADDRESS).unwrap_or_default() {
+            for prefix in member.peek_all::<IpNet>(&MEMBER_ADDRESS) {
                 let first = *claims.entry((member.key(), prefix)).or_insert(tenant.key());
                 if first != tenant.key() {
                     findings.error(member.block_problem(
@@ -74,11 +74,7 @@ fn check_interface(
                 .unknown_reference(&INTERFACE_TENANT, "tenant", known)
         });
     }
-    let has_peers = interface
-        .block
-        .words(&INTER_ROUTER_SECURITY)
-        .next()
-        .is_some();
+    let has_peers = interface.block.has(&INTER_ROUTER_SECURITY);
     for neighborhood in interface.block.blocks(&NEIGHBORHOOD).filter(|_| !has_peers) {
         if tenant.is_some() {
             findings.warning(neighborhood.block_problem(

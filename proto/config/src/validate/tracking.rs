@@ -50,21 +50,14 @@ pub(super) fn check(
                     check_tcp_probe(tracked, address, members, findings);
                 }
                 Some(gateway) => {
-                    check_host_behind_gateway(
-                        router,
-                        tracked,
-                        (address, gateway),
-                        members,
-                        findings,
-                    );
+                    let route = (address, gateway);
+                    check_host_behind_gateway(router, tracked, route, members, findings);
                 }
             }
         } else {
-            findings.error(tracked.leaf_problem(
-                &TRACK_ADDRESS,
-                "it is tracked already, written in another way",
-                "remove one of the two",
-            ));
+            let reason = "it is tracked already, written in another way";
+            let next_step = "remove one of the two";
+            findings.error(tracked.leaf_problem(&TRACK_ADDRESS, reason, next_step));
         }
     }
     check_inter_node_bfd(router, group, members, findings);
@@ -125,7 +118,7 @@ pub(super) fn weighted_entries(group: &Block) -> impl Iterator<Item = (&Block, &
 }
 
 fn is_other_router(tracked: &Block) -> bool {
-    tracked.peek(&TRACK_OTHER_ROUTER) == Some(true)
+    tracked.is_true(&TRACK_OTHER_ROUTER)
 }
 
 fn check_inter_node_bfd(
@@ -164,7 +157,7 @@ fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findi
             "this router has two nodes, which know each other's addresses",
             "remove this track, and type bfd below the redundancy-group",
         )
-    } else if tracked.words(&TRACK_GATEWAY).next().is_some() {
+    } else if tracked.has(&TRACK_GATEWAY) {
         (
             "the other router must be directly connected",
             "remove gateway-ip",
@@ -182,20 +175,15 @@ fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findi
 
 /// Checks that a tracked host has only one probe method, and that its settings are complete.
 fn check_probe_method(tracked: &Block, findings: &mut Findings) {
-    let has = |leaf| tracked.words(leaf).next().is_some();
-    if has(&TRACK_TCP_PORT) && tracked.block(&BFD).is_some() {
-        findings.error(tracked.leaf_problem(
-            &TRACK_TCP_PORT,
-            "with BFD, only BFD determines reachability",
-            "remove one of the two",
-        ));
+    if tracked.has(&TRACK_TCP_PORT) && tracked.block(&BFD).is_some() {
+        let reason = "with BFD, only BFD determines reachability";
+        let next_step = "remove one of the two";
+        findings.error(tracked.leaf_problem(&TRACK_TCP_PORT, reason, next_step));
     }
-    if has(&TRACK_HTTP_PATH) && !has(&TRACK_TCP_PORT) {
-        findings.error(tracked.leaf_problem(
-            &TRACK_HTTP_PATH,
-            "the port of the HTTP probe is missing",
-            "add tcp-port, which is usually 80",
-        ));
+    if tracked.has(&TRACK_HTTP_PATH) && !tracked.has(&TRACK_TCP_PORT) {
+        let reason = "the port of the HTTP probe is missing";
+        let next_step = "add tcp-port, which is usually 80";
+        findings.error(tracked.leaf_problem(&TRACK_HTTP_PATH, reason, next_step));
     }
 }
 
@@ -212,27 +200,18 @@ fn check_host_behind_gateway(
     if let Some(reason) = unusable_reason(host) {
         let next_step = "type the address of a host that answers pings";
         findings.error(tracked.leaf_problem(&TRACK_ADDRESS, reason, next_step));
-    } else if router
-        .interfaces()
-        .any(|interface| interface.subnet_of(host).is_some())
-    {
-        findings.error(tracked.leaf_problem(
-            &TRACK_ADDRESS,
-            "it is on a network of this router and needs no gateway",
-            "remove gateway-ip: neighbours are probed by ARP or Neighbor Discovery",
-        ));
+    } else if router.is_on_link(host) {
+        let reason = "it is on a network of this router and needs no gateway";
+        let next_step = "remove gateway-ip: neighbours are probed by ARP or Neighbor Discovery";
+        findings.error(tracked.leaf_problem(&TRACK_ADDRESS, reason, next_step));
     } else if host.is_ipv4() != gateway.is_ipv4() {
-        findings.error(tracked.leaf_problem(
-            &TRACK_GATEWAY,
-            "it is of another address family than the host",
-            "type the gateway's address of the same family",
-        ));
+        let reason = "it is of another address family than the host";
+        let next_step = "type the gateway's address of the same family";
+        findings.error(tracked.leaf_problem(&TRACK_GATEWAY, reason, next_step));
     } else if interfaces.any(|interface| interface.lacks_utility_address(gateway)) {
-        findings.error(tracked.leaf_problem(
-            &TRACK_GATEWAY,
-            "a node has no address of its own there, to which the host could answer",
-            "give the shared address of that subnet a utility-ip-address on both nodes",
-        ));
+        let reason = "a node has no address of its own there, to which the host could answer";
+        let next_step = "give the shared address of that subnet a utility-ip-address on both nodes";
+        findings.error(tracked.leaf_problem(&TRACK_GATEWAY, reason, next_step));
     } else {
         let asked = (&TRACK_GATEWAY, gateway);
         check_neighbour(router, tracked, asked, members, findings);
@@ -246,16 +225,14 @@ fn check_tcp_probe(
     members: &[&Device<'_>],
     findings: &mut Findings,
 ) {
-    if tracked.words(&TRACK_TCP_PORT).next().is_none() {
+    if !tracked.has(&TRACK_TCP_PORT) {
         return;
     }
     let mut interfaces = members.iter().flat_map(|device| &device.interfaces);
     if interfaces.any(|interface| interface.lacks_utility_address(neighbour)) {
-        findings.error(tracked.leaf_problem(
-            &TRACK_TCP_PORT,
-            "a node has no address of its own there, to which the service could answer",
-            "give the shared address of that subnet a utility-ip-address on both nodes",
-        ));
+        let reason = "a node has no address of its own there, to which the service could answer";
+        let next_step = "give the shared address of that subnet a utility-ip-address on both nodes";
+        findings.error(tracked.leaf_problem(&TRACK_TCP_PORT, reason, next_step));
     }
 }
 
@@ -267,12 +244,10 @@ fn check_neighbour(
     members: &[&Device<'_>],
     findings: &mut Findings,
 ) {
-    if router.interfaces().any(|interface| interface.owns(address)) {
-        findings.error(tracked.leaf_problem(
-            leaf,
-            "it is an address of this router itself",
-            "type that of a neighbour, such as the provider's gateway",
-        ));
+    if router.owns(address) {
+        let reason = "it is an address of this router itself";
+        let next_step = "type that of a neighbour, such as the provider's gateway";
+        findings.error(tracked.leaf_problem(leaf, reason, next_step));
         return;
     }
     let mut interfaces = members.iter().flat_map(|device| &device.interfaces);

@@ -20,13 +20,11 @@ use crate::schema::node::NODE;
 use crate::schema::router::ROUTER;
 use crate::valid::NodeInterface;
 
-/// A `router` block with its parsed nodes.
 pub(super) struct Router<'a> {
     pub(super) block: &'a Block,
     pub(super) nodes: Vec<Node<'a>>,
 }
 
-/// A `node` block with its parsed devices.
 pub(super) struct Node<'a> {
     pub(super) block: &'a Block,
     pub(super) name: &'a str,
@@ -53,7 +51,6 @@ pub(super) struct Device<'a> {
     pub(super) interfaces: Vec<Interface<'a>>,
 }
 
-/// A network-interface.
 pub(super) struct Interface<'a> {
     pub(super) block: &'a Block,
     pub(super) node: &'a str,
@@ -66,7 +63,6 @@ pub(super) struct Interface<'a> {
     pub(super) addresses: Vec<Address<'a>>,
 }
 
-/// An address of a network-interface.
 pub(super) struct Address<'a> {
     pub(super) block: &'a Block,
     pub(super) ip: Option<IpAddr>,
@@ -75,7 +71,6 @@ pub(super) struct Address<'a> {
     pub(super) utility: Option<IpAddr>,
 }
 
-/// Every router of the authority.
 pub(super) fn routers(authority: &Block) -> Vec<Router<'_>> {
     authority.blocks(&ROUTER).map(router).collect()
 }
@@ -114,7 +109,7 @@ fn node(block: &Block) -> Node<'_> {
 }
 
 fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
-    let enabled = |vrrp: &&Block| vrrp.peek(&VRRP_ENABLED) == Some(true);
+    let enabled = |vrrp: &&Block| vrrp.is_true(&VRRP_ENABLED);
     let vrrp = block.block(&VRRP).filter(enabled);
     let is_host = is_host(block);
     let interface = |block: &'a Block| Interface {
@@ -185,6 +180,15 @@ impl<'a> Router<'a> {
         }
     }
 
+    pub(super) fn owns(&self, ip: IpAddr) -> bool {
+        self.interfaces().any(|it| it.owns(ip))
+    }
+
+    /// Whether `ip` is in a connected subnet.
+    pub(super) fn is_on_link(&self, ip: IpAddr) -> bool {
+        self.interfaces().any(|it| it.subnet_of(ip).is_some())
+    }
+
     fn other_node(&self, name: &str) -> Option<&Node<'a>> {
         self.nodes.iter().find(|node| node.name != name)
     }
@@ -237,6 +241,10 @@ impl<'a> Device<'a> {
             .or_else(|| lowest(|it| it.ip.is_some_and(|ip| ip.is_ipv6())))
     }
 
+    pub(super) fn is(&self, other: &Device<'_>) -> bool {
+        core::ptr::eq(self.block, other.block)
+    }
+
     pub(super) fn vrid(&self) -> Option<u8> {
         self.vrrp?.peek(&VRID)
     }
@@ -246,6 +254,12 @@ impl Interface<'_> {
     /// Whether both are shared, or both are host interfaces.
     pub(super) const fn can_pair_with(&self, other: &Interface<'_>) -> bool {
         self.shared && other.shared || self.is_host && other.is_host
+    }
+
+    /// Whether the interface has a static address of this family.
+    pub(super) fn has_address(&self, v4: bool) -> bool {
+        let mut addresses = self.addresses.iter().filter_map(|it| it.ip);
+        addresses.any(|ip| ip.is_ipv4() == v4)
     }
 
     /// The first subnet of this interface that contains `ip`.

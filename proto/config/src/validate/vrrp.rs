@@ -111,17 +111,13 @@ fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
             "type 254 or less, and give the group a revert policy",
         ));
     } else if groups.any(|group| super::tracking::weighted_entries(group).next().is_some()) {
-        findings.error(vrrp.leaf_problem(
-            &PRIORITY,
-            "nothing that is tracked may lower an owner's priority",
-            "type 254 or less with preempt true, or track nothing",
-        ));
+        let reason = "nothing that is tracked may lower an owner's priority";
+        let next_step = "type 254 or less with preempt true, or track nothing";
+        findings.error(vrrp.leaf_problem(&PRIORITY, reason, next_step));
     } else if vrrp.peek(&ACCEPT_MODE) == Some(false) {
-        findings.error(vrrp.leaf_problem(
-            &ACCEPT_MODE,
-            "an owner always answers for its addresses",
-            "remove it, or type a priority of 254 or less",
-        ));
+        let reason = "an owner always answers for its addresses";
+        let next_step = "remove it, or type a priority of 254 or less";
+        findings.error(vrrp.leaf_problem(&ACCEPT_MODE, reason, next_step));
     }
 }
 

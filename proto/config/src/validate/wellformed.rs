@@ -22,21 +22,12 @@ pub(super) fn check(block: &Block, found: &mut impl FnMut(Problem)) {
 }
 
 fn check_leaf(block: &Block, leaf: &'static Leaf, found: &mut impl FnMut(Problem)) {
-    let mut typed = false;
     for word in block.words(leaf) {
-        typed = true;
         if let Err(fault) = leaf.check(&word.text) {
             found(block.invalid_value(leaf, word, fault));
         }
     }
-    match leaf.presence {
-        Presence::Required | Presence::AtLeastOne if !typed => {
-            found(block.missing(leaf));
-        }
-        Presence::Required
-        | Presence::AtLeastOne
-        | Presence::Any
-        | Presence::Optional
-        | Presence::Default(_) => {}
+    if matches!(leaf.presence, Presence::Required | Presence::AtLeastOne) && !block.has(leaf) {
+        found(block.missing(leaf));
     }
 }

@@ -81,7 +81,6 @@ const SHARE: &[MetricInfo] = &[
     gauge("session-departure-rate", "sessions/s", "Sessions ended on this node."),
 ];
 
-#[rustfmt::skip]
 pub(super) static BY_SERVICE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service",
     title: "Aggregate Session Stats by Service",
@@ -89,7 +88,6 @@ pub(super) static BY_SERVICE: FamilyInfo = FamilyInfo {
     rows: SHARE,
 };
 
-#[rustfmt::skip]
 pub(super) static BY_TENANT: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-tenant",
     title: "Aggregate Session Stats by Tenant",
@@ -97,7 +95,6 @@ pub(super) static BY_TENANT: FamilyInfo = FamilyInfo {
     rows: SHARE,
 };
 
-#[rustfmt::skip]
 pub(super) static BY_SERVICE_ROUTE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service-route",
     title: "Aggregate Session Stats by Service Route",
@@ -105,7 +102,6 @@ pub(super) static BY_SERVICE_ROUTE: FamilyInfo = FamilyInfo {
     rows: SHARE,
 };
 
-#[rustfmt::skip]
 pub(super) static BY_DEVICE_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-device-interface",
     title: "Aggregate Session Stats by Device Interface",
@@ -113,7 +109,6 @@ pub(super) static BY_DEVICE_INTERFACE: FamilyInfo = FamilyInfo {
     rows: SHARE,
 };
 
-#[rustfmt::skip]
 pub(super) static BY_NETWORK_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-network-interface",
     title: "Aggregate Session Stats by Network Interface",

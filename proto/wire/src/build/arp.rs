@@ -4,76 +4,46 @@ use std::net::Ipv4Addr;
 
 use types::MacAddr;
 
-use crate::arp::{Operation, Packet, Station};
+use crate::arp::Operation::{self, Reply, Request};
+use crate::arp::{Packet, Station};
 use crate::ethernet::{EtherType, Header};
 
 /// Builds a broadcast ARP request for `target`.
 pub fn arp_request(out: &mut Vec<u8>, sender: Station, target: Ipv4Addr) {
-    let target = Station {
-        mac: MacAddr::ZERO,
-        ip: target,
-    };
-    frame(
-        out,
-        MacAddr::BROADCAST,
-        Packet {
-            operation: Operation::Request,
-            sender,
-            target,
-        },
-    );
+    let (mac, ip) = (MacAddr::BROADCAST, target);
+    arp_request_to(out, sender, Station { mac, ip });
 }
 
 /// Builds a unicast ARP request that checks whether a known neighbour is still reachable (RFC 1122 §2.3.2.1).
 pub fn arp_request_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
-    let target = Station {
-        mac: MacAddr::ZERO,
-        ip: neighbor.ip,
-    };
-    frame(
-        out,
-        neighbor.mac,
-        Packet {
-            operation: Operation::Request,
-            sender,
-            target,
-        },
-    );
+    let (mac, ip) = (MacAddr::ZERO, neighbor.ip);
+    frame(out, neighbor.mac, Request, sender, Station { mac, ip });
 }
 
 /// Builds an ARP probe, with an unspecified sender address, for the address of `target` (RFC 5227 §2.1.1).
 pub(crate) fn arp_probe(out: &mut Vec<u8>, mac: MacAddr, target: Station) {
     let ip = Ipv4Addr::UNSPECIFIED;
-    let packet = Packet {
-        operation: Operation::Request,
-        sender: Station { mac, ip },
-        target,
-    };
-    frame(out, MacAddr::BROADCAST, packet);
+    let sender = Station { mac, ip };
+    frame(out, MacAddr::BROADCAST, Request, sender, target);
 }
 
 /// Builds an ARP reply from `owner` to `requester`.
 pub fn arp_reply(out: &mut Vec<u8>, owner: Station, requester: Station) {
-    let packet = Packet {
-        operation: Operation::Reply,
-        sender: owner,
-        target: requester,
-    };
-    frame(out, requester.mac, packet);
+    frame(out, requester.mac, Reply, owner, requester);
 }
 
 /// Announces a virtual address to the link: a broadcast request for the address itself, with the
 /// virtual MAC as target too (RFC 9568 §6.4.1, §6.4.2).
 pub fn gratuitous_arp(out: &mut Vec<u8>, owner: Station) {
-    let packet = Packet {
-        operation: Operation::Request,
-        sender: owner,
-        target: owner,
-    };
-    frame(out, MacAddr::BROADCAST, packet);
+    frame(out, MacAddr::BROADCAST, Request, owner, owner);
 }
 
-fn frame(out: &mut Vec<u8>, dst: MacAddr, packet: Packet) {
+fn frame(out: &mut Vec<u8>, dst: MacAddr, operation: Operation, sender: Station, target: Station) {
+    let packet = Packet {
+        operation,
+        sender,
+        target,
+    };
     out.clear();
     let header = Header {
         dst,

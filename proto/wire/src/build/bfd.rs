@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use types::bfd::Control;
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders, TOS_CONTROL};
+use super::{ChecksumScope, OuterHeaders};
 use crate::bfd::{self, Hops, TTL};
 use crate::bytes::{be16, put16};
 use crate::udp;
@@ -34,15 +34,7 @@ pub fn bfd_control(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &Control) ->
 }
 
 fn write(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &Control) -> Option<()> {
-    let envelope = OuterHeaders {
-        dst_mac: ends.to.0,
-        src_mac: ends.from.0,
-        src: ends.from.1,
-        dst: ends.to.1,
-        protocol: Protocol::UDP,
-        tos: TOS_CONTROL,
-        ttl: TTL,
-    };
+    let envelope = OuterHeaders::control(ends.from, ends.to, Protocol::UDP, TTL);
     let length = u16::try_from(udp::HEADER_LEN + bfd::LEN).ok()?;
     envelope.write(length, out)?;
     for word in [ends.src_port, ends.hops.port(), length, 0] {

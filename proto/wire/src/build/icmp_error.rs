@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use types::Protocol;
 
-use super::{ChecksumScope, OuterHeaders, TOS_CONTROL, TTL};
+use super::{ChecksumScope, OuterHeaders, TTL};
 use crate::bytes::byte;
 use crate::icmp::{self, Cause};
 use crate::packet::IpPacket;
@@ -96,23 +96,12 @@ pub fn icmp_error(
         }
         IpAddr::V6(_) => {
             let limit = MAX_ERROR_LEN_V6 - ipv6::HEADER_LEN;
-            (
-                Protocol::ICMPV6,
-                limit,
-                ChecksumScope::PseudoHeader,
-                cause.to_v6(),
-            )
+            let covers = ChecksumScope::PseudoHeader;
+            (Protocol::ICMPV6, limit, covers, cause.to_v6())
         }
     };
-    let envelope = OuterHeaders {
-        dst_mac: packet.src_mac,
-        src_mac: packet.dst_mac,
-        src: source,
-        dst: packet.src,
-        protocol,
-        tos: TOS_CONTROL,
-        ttl: TTL,
-    };
+    let (from, to) = ((packet.dst_mac, source), (packet.src_mac, packet.src));
+    let envelope = OuterHeaders::control(from, to, protocol, TTL);
     let whole = frame
         .get(packet.layout.l3..packet.layout.end)
         .unwrap_or(&[]);

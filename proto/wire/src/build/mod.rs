@@ -56,6 +56,37 @@ struct OuterHeaders {
 }
 
 impl OuterHeaders {
+    /// Headers with the default type of service and TTL.
+    const fn new(
+        (src_mac, src): (MacAddr, IpAddr),
+        (dst_mac, dst): (MacAddr, IpAddr),
+        protocol: Protocol,
+    ) -> Self {
+        Self {
+            dst_mac,
+            src_mac,
+            src,
+            dst,
+            protocol,
+            tos: 0,
+            ttl: TTL,
+        }
+    }
+
+    /// Headers with the type of service [`TOS_CONTROL`].
+    const fn control(
+        from: (MacAddr, IpAddr),
+        to: (MacAddr, IpAddr),
+        protocol: Protocol,
+        ttl: u8,
+    ) -> Self {
+        Self {
+            tos: TOS_CONTROL,
+            ttl,
+            ..Self::new(from, to, protocol)
+        }
+    }
+
     /// Clears `out` and writes Ethernet and IP headers for a message of `length` bytes. `None` when
     /// the addresses are of two families.
     fn write(&self, length: u16, out: &mut Vec<u8>) -> Option<()> {

@@ -1,11 +1,11 @@
 //! Neighbor Discovery for a router's own and virtual addresses.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::Ipv6Addr;
 
 use types::net::solicited_node;
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders, TOS_CONTROL};
+use super::{ChecksumScope, OuterHeaders};
 use crate::icmp;
 use crate::ndp::{
     ALL_NODES, FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, NEIGHBOR_ADVERTISEMENT,
@@ -16,15 +16,8 @@ use crate::ndp::{
 /// a duplicate address probe and carries no MAC address (RFC 4861 §4.3).
 pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: Station, target: Ipv6Addr) {
     let ip = solicited_node(target);
-    solicit(
-        out,
-        sender,
-        Station {
-            mac: MacAddr::multicast_v6(ip),
-            ip,
-        },
-        target,
-    );
+    let mac = MacAddr::multicast_v6(ip);
+    solicit(out, sender, Station { mac, ip }, target);
 }
 
 /// Builds a unicast neighbour solicitation that checks whether a known neighbour is still reachable (RFC 4861 §7.3.3).
@@ -52,12 +45,8 @@ pub(crate) fn duplicate_probe(out: &mut Vec<u8>, mac: MacAddr, target: Ipv6Addr,
 ///
 /// A duplicate address probe has no source address, so answer it with [`unsolicited_na`] (RFC 4861 §7.2.4).
 pub fn neighbor_advertisement(out: &mut Vec<u8>, owner: Station, requester: Station) {
-    advertise(
-        out,
-        owner,
-        requester,
-        FLAG_ROUTER | FLAG_SOLICITED | FLAG_OVERRIDE,
-    );
+    let flags = FLAG_ROUTER | FLAG_SOLICITED | FLAG_OVERRIDE;
+    advertise(out, owner, requester, flags);
 }
 
 /// Announces a virtual address to the link (RFC 9568 §6.4.1): router and override, not solicited.
@@ -71,33 +60,29 @@ pub fn unsolicited_na(out: &mut Vec<u8>, owner: Station) {
 
 fn solicit(out: &mut Vec<u8>, sender: Station, to: Station, target: Ipv6Addr) {
     let option = (!sender.ip.is_unspecified()).then_some((SOURCE_LINK_LAYER, &sender.mac.0[..]));
-    message(
-        out,
-        sender,
-        to,
-        &Message {
-            kind: NEIGHBOR_SOLICITATION,
-            flags: 0,
-            target,
-            option,
-        },
-    );
+    let solicitation = Message {
+        kind: NEIGHBOR_SOLICITATION,
+        flags: 0,
+        target,
+        option,
+    };
+    message(out, sender, to, &solicitation);
 }
 
 fn advertise(out: &mut Vec<u8>, owner: Station, to: Station, flags: u8) {
-    let option = Some((TARGET_LINK_LAYER, &owner.mac.0[..]));
-    let kind = NEIGHBOR_ADVERTISEMENT;
-    message(
-        out,
-        owner,
-        to,
-        &Message {
-            kind,
-            flags,
-            target: owner.ip,
-            option,
-        },
-    );
+    let advertisement = Message {
+        kind: NEIGHBOR_ADVERTISEMENT,
+        flags,
+        target: owner.ip,
+        option: Some((TARGET_LINK_LAYER, &owner.mac.0[..])),
+    };
+    message(out, owner, to, &advertisement);
+}
+
+/// The hop limit of 255 proves that no router passed the message on (RFC 4861 §7.1).
+pub(super) fn outer_headers(from: Station, to: Station) -> OuterHeaders {
+    let (from, to) = ((from.mac, from.ip.into()), (to.mac, to.ip.into()));
+    OuterHeaders::control(from, to, Protocol::ICMPV6, 255)
 }
 
 struct Message<'a> {
@@ -109,19 +94,8 @@ struct Message<'a> {
 }
 
 fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>) {
-    let envelope = OuterHeaders {
-        dst_mac: to.mac,
-        src_mac: from.mac,
-        src: IpAddr::V6(from.ip),
-        dst: IpAddr::V6(to.ip),
-        protocol: Protocol::ICMPV6,
-        tos: TOS_CONTROL,
-        // Proof that no router passed it on (RFC 4861 §7.1).
-        ttl: 255,
-    };
-    let units = message
-        .option
-        .map_or(0, |(_, content)| (2 + content.len()) / 8);
+    let envelope = outer_headers(from, to);
+    let units = message.option.map_or(0, |(_, it)| (2 + it.len()) / 8);
     let units = u8::try_from(units).unwrap_or_default();
     // This cannot fail: both addresses are IPv6, and the message includes the checksum field.
     let written = envelope

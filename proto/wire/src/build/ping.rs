@@ -43,12 +43,12 @@ pub fn echo_request(
 /// Like [`echo_request`], with `options`.
 pub fn ping(
     out: &mut Vec<u8>,
-    (src_mac, src): (MacAddr, IpAddr),
-    (dst_mac, dst): (MacAddr, IpAddr),
+    from: (MacAddr, IpAddr),
+    to: (MacAddr, IpAddr),
     (id, sequence): (u16, u16),
     options: PingOptions,
 ) -> Option<()> {
-    let (protocol, kind, covers) = match dst {
+    let (protocol, kind, covers) = match to.1 {
         IpAddr::V4(_) => (
             Protocol::ICMP,
             icmp::v4::ECHO_REQUEST,
@@ -61,27 +61,15 @@ pub fn ping(
         ),
     };
     let envelope = OuterHeaders {
-        dst_mac,
-        src_mac,
-        src,
-        dst,
-        protocol,
-        tos: 0,
         ttl: options.ttl,
+        ..OuterHeaders::new(from, to, protocol)
     };
     envelope.write(options.size.checked_add(8)?, out)?;
-    if dst.is_ipv4() {
+    if to.1.is_ipv4() {
         let header = out.get_mut(ethernet::HEADER_LEN..)?;
         put16(header, IDENTIFICATION, sequence)?;
-        put16(
-            header,
-            FLAGS,
-            if options.dont_fragment {
-                DONT_FRAGMENT
-            } else {
-                0
-            },
-        )?;
+        let flags = u16::from(options.dont_fragment) * DONT_FRAGMENT;
+        put16(header, FLAGS, flags)?;
         put16(header, ipv4::at::CHECKSUM, 0)?;
         let checksum = Sum::new().bytes(header).checksum();
         put16(header, ipv4::at::CHECKSUM, checksum)?;

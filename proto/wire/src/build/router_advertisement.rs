@@ -3,9 +3,10 @@
 use std::cmp::Ordering;
 use std::net::Ipv6Addr;
 
-use types::{MacAddr, Protocol};
+use types::MacAddr;
 
-use super::{ChecksumScope, OuterHeaders, TOS_CONTROL, TTL};
+use super::ndp::outer_headers;
+use super::{ChecksumScope, TTL};
 use crate::icmp;
 use crate::ndp::{SOURCE_LINK_LAYER, Station};
 
@@ -60,15 +61,7 @@ pub fn router_advertisement(
     advertisement: &RouterAdvertisement,
     mut each: impl FnMut(&[u8]),
 ) {
-    let envelope = OuterHeaders {
-        dst_mac: to.mac,
-        src_mac: from.mac,
-        src: from.ip.into(),
-        dst: to.ip.into(),
-        protocol: Protocol::ICMPV6,
-        tos: TOS_CONTROL,
-        ttl: 255,
-    };
+    let envelope = outer_headers(from, to);
     let mut emit = |message: &[u8]| {
         let mut frame = Vec::new();
         envelope.write(u16::try_from(message.len()).ok()?, &mut frame)?;
@@ -115,16 +108,9 @@ impl RouterAdvertisement {
                 ON_LINK
             };
             let (valid, preferred) = (it.valid_s.to_be_bytes(), it.preferred_s.to_be_bytes());
-            option(
-                PREFIX_INFORMATION,
-                &[
-                    &[it.length, flags],
-                    &valid,
-                    &preferred,
-                    &[0; 4],
-                    &it.network.octets(),
-                ],
-            )
+            let (head, network) = ([it.length, flags], it.network.octets());
+            let fields: [&[u8]; 5] = [&head, &valid, &preferred, &[0; 4], &network];
+            option(PREFIX_INFORMATION, &fields)
         });
         let servers = dns_options(RDNSS, &self.dns_servers, |server| {
             Some(server.octets().to_vec())
@@ -145,11 +131,8 @@ fn dns_options<T>(
         .flat_map(|group| group.chunks(4));
     let options = groups.filter_map(|group| {
         let lifetime = group.first()?.1.to_be_bytes();
-        let body: Vec<u8> = group
-            .iter()
-            .filter_map(|(entry, _)| encode(entry))
-            .flatten()
-            .collect();
+        let encoded = group.iter().filter_map(|(entry, _)| encode(entry));
+        let body: Vec<u8> = encoded.flatten().collect();
         (!body.is_empty()).then(|| option(kind, &[&[0; 2], &lifetime, &body]))
     });
     options.collect()
@@ -159,11 +142,8 @@ fn dns_options<T>(
 fn encode_name(name: &str) -> Option<Vec<u8>> {
     let mut encoded = Vec::new();
     for label in name.split_terminator('.') {
-        encoded.push(
-            u8::try_from(label.len())
-                .ok()
-                .filter(|length| (1..64).contains(length))?,
-        );
+        let length = u8::try_from(label.len()).ok();
+        encoded.push(length.filter(|it| (1..64).contains(it))?);
         encoded.extend(label.bytes());
     }
     encoded.push(0);

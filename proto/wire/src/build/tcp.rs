@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders, TTL};
+use super::{ChecksumScope, OuterHeaders};
 use crate::packet::{IpPacket, Payload};
 use crate::tcp::{self, TcpFlags};
 
@@ -41,19 +41,11 @@ fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
     } else {
         // SYN and FIN each occupy a sequence number.
         let length = u32::from(payload_len) + u32::from(flags.syn()) + u32::from(flags.fin());
-        (
-            0,
-            seq.wrapping_add(length),
-            TcpFlags::RST.with(TcpFlags::ACK),
-        )
+        let flags = TcpFlags::RST.with(TcpFlags::ACK);
+        (0, seq.wrapping_add(length), flags)
     };
-    segment(
-        &reply_headers(packet),
-        (dst_port, src_port),
-        (seq, ack, flags),
-        &[],
-        out,
-    )
+    let envelope = reply_headers(packet);
+    segment(&envelope, (dst_port, src_port), (seq, ack, flags), &[], out)
 }
 
 /// Writes the ACK that completes the handshake after the SYN-ACK `accepted`, with `data` as its payload.
@@ -69,25 +61,13 @@ pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -
         return None;
     };
     let numbers = (ack, seq.wrapping_add(1), TcpFlags::ACK.with(TcpFlags::PSH));
-    segment(
-        &reply_headers(accepted),
-        (dst_port, src_port),
-        numbers,
-        data,
-        out,
-    )
+    let envelope = reply_headers(accepted);
+    segment(&envelope, (dst_port, src_port), numbers, data, out)
 }
 
 const fn reply_headers(packet: &IpPacket) -> OuterHeaders {
-    OuterHeaders {
-        dst_mac: packet.src_mac,
-        src_mac: packet.dst_mac,
-        src: packet.dst,
-        dst: packet.src,
-        protocol: Protocol::TCP,
-        tos: 0,
-        ttl: TTL,
-    }
+    let (from, to) = ((packet.dst_mac, packet.dst), (packet.src_mac, packet.src));
+    OuterHeaders::new(from, to, Protocol::TCP)
 }
 
 /// Writes a TCP SYN to `to`, whose MAC address is that of the next hop. `None` if the addresses are of different
@@ -99,15 +79,7 @@ pub fn tcp_syn(
     ports: (u16, u16),
     seq: u32,
 ) -> Option<()> {
-    let envelope = OuterHeaders {
-        dst_mac: to.0,
-        src_mac: from.0,
-        src: from.1,
-        dst: to.1,
-        protocol: Protocol::TCP,
-        tos: 0,
-        ttl: TTL,
-    };
+    let envelope = OuterHeaders::new(from, to, Protocol::TCP);
     segment(&envelope, ports, (seq, 0, TcpFlags::SYN), &[], out)
 }
 

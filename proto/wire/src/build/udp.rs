@@ -4,7 +4,7 @@ use core::net::SocketAddrV4;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders, TOS_CONTROL, TTL};
+use super::{ChecksumScope, OuterHeaders, TTL};
 use crate::udp;
 
 /// Writes a frame with one datagram. Returns `None` if `payload` is too long.
@@ -14,22 +14,12 @@ pub fn udp_v4(
     (dst_mac, dst): (MacAddr, SocketAddrV4),
     payload: &[u8],
 ) -> Option<()> {
-    let envelope = OuterHeaders {
-        dst_mac,
-        src_mac,
-        src: (*src.ip()).into(),
-        dst: (*dst.ip()).into(),
-        protocol: Protocol::UDP,
-        tos: TOS_CONTROL,
-        ttl: TTL,
-    };
+    let (from, to) = ((src_mac, (*src.ip()).into()), (dst_mac, (*dst.ip()).into()));
+    let envelope = OuterHeaders::control(from, to, Protocol::UDP, TTL);
     let length = u16::try_from(udp::HEADER_LEN + payload.len()).ok()?;
     envelope.write(length, out)?;
-    out.extend(
-        [src.port(), dst.port(), length, 0]
-            .into_iter()
-            .flat_map(u16::to_be_bytes),
-    );
+    let words = [src.port(), dst.port(), length, 0];
+    out.extend(words.into_iter().flat_map(u16::to_be_bytes));
     out.extend(payload);
     envelope.write_checksum(udp::CHECKSUM, ChecksumScope::PseudoHeader, out)
 }

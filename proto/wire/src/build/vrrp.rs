@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders, TOS_CONTROL};
+use super::{ChecksumScope, OuterHeaders};
 use crate::bytes::put16;
 use crate::packet::{self, Frame, Payload};
 use crate::vrrp::{self, CHECKSUM, ChecksumForm, GROUP_V4, GROUP_V6, HEADER_LEN, Header, TTL};
@@ -25,15 +25,9 @@ pub fn vrrp_advertisement_v4(
     addresses: &[Ipv4Addr],
     form: ChecksumForm,
 ) -> Result<(), TooManyAddresses> {
-    let envelope = OuterHeaders {
-        dst_mac: MacAddr::multicast_v4(GROUP_V4),
-        src_mac: MacAddr::virtual_v4(header.vrid),
-        src: IpAddr::V4(src),
-        dst: IpAddr::V4(GROUP_V4),
-        protocol: Protocol::VRRP,
-        tos: TOS_CONTROL,
-        ttl: TTL,
-    };
+    let from = (MacAddr::virtual_v4(header.vrid), IpAddr::V4(src));
+    let to = (MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4));
+    let envelope = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
     let covers = covers(envelope.src, form);
     let octets = addresses.iter().map(Ipv4Addr::octets);
     frame(out, &envelope, header, octets, covers)
@@ -50,15 +44,9 @@ pub fn vrrp_advertisement_v6(
     header: Header,
     addresses: &[Ipv6Addr],
 ) -> Result<(), TooManyAddresses> {
-    let envelope = OuterHeaders {
-        dst_mac: MacAddr::multicast_v6(GROUP_V6),
-        src_mac: MacAddr::virtual_v6(header.vrid),
-        src: IpAddr::V6(src),
-        dst: IpAddr::V6(GROUP_V6),
-        protocol: Protocol::VRRP,
-        tos: TOS_CONTROL,
-        ttl: TTL,
-    };
+    let from = (MacAddr::virtual_v6(header.vrid), IpAddr::V6(src));
+    let to = (MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6));
+    let envelope = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv6Addr::octets);
     frame(out, &envelope, header, octets, ChecksumScope::PseudoHeader)
 }
@@ -76,15 +64,8 @@ pub fn vrrp_unicast(
     };
     let message = advertisement.get(packet.layout.l4..packet.layout.end);
     let message = message.filter(|_| packet.payload == Payload::Vrrp)?;
-    let envelope = OuterHeaders {
-        dst_mac,
-        src_mac: packet.src_mac,
-        src: packet.src,
-        dst,
-        protocol: Protocol::VRRP,
-        tos: TOS_CONTROL,
-        ttl: TTL,
-    };
+    let from = (packet.src_mac, packet.src);
+    let envelope = OuterHeaders::control(from, (dst_mac, dst), Protocol::VRRP, TTL);
     envelope.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend_from_slice(message);
     put16(out, envelope.message_offset() + CHECKSUM, 0)?;

@@ -132,11 +132,8 @@ impl Instruction {
         let size = 4_usize >> ((self.code >> 3) & 3);
         let read = |offset: u32| {
             let bytes = frame.get(offset as usize..)?.get(..size)?;
-            Some(
-                bytes
-                    .iter()
-                    .fold(0_u32, |word, byte| (word << 8) | u32::from(*byte)),
-            )
+            let append = |word: u32, byte: &u8| (word << 8) | u32::from(*byte);
+            Some(bytes.iter().fold(0, append))
         };
         // The modes IMM, ABS, IND, MEM, LEN and MSH.
         match self.code >> 5 {

@@ -43,61 +43,39 @@ pub struct Packet<'a> {
 /// Starts a file of unspecified length.
 pub fn section(out: &mut Vec<u8>) {
     let words = [BYTE_ORDER_MAGIC, VERSION_1_0, u32::MAX, u32::MAX];
-    block(
-        out,
-        SECTION_HEADER,
-        &words,
-        &[],
-        &[(SHB_USERAPPL, b"tandem")],
-    );
+    let options = [(SHB_USERAPPL, b"tandem".as_slice())];
+    block(out, SECTION_HEADER, &words, &[], &options);
 }
 
 /// Describes the next Ethernet interface, with timestamps in nanoseconds.
 pub fn interface(out: &mut Vec<u8>, name: &str, snap_length: u32) {
     let words = [LINKTYPE_ETHERNET, snap_length];
-    block(
-        out,
-        INTERFACE_DESCRIPTION,
-        &words,
-        &[],
-        &[(IF_NAME, name.as_bytes()), (IF_TSRESOL, &[9])],
-    );
+    let options: [(u16, &[u8]); 2] = [(IF_NAME, name.as_bytes()), (IF_TSRESOL, &[9])];
+    block(out, INTERFACE_DESCRIPTION, &words, &[], &options);
 }
 
 /// Adds a packet of an interface that is already described.
 pub fn packet(out: &mut Vec<u8>, packet: &Packet<'_>) {
-    let (high, low) = (
-        word(packet.unix_ns >> 32),
-        word(packet.unix_ns & 0xffff_ffff),
-    );
     let words = [
         packet.interface,
-        high,
-        low,
+        word(packet.unix_ns >> 32),
+        word(packet.unix_ns & 0xffff_ffff),
         word(packet.frame.len()),
         word(packet.length),
     ];
     let flags = (packet.direction as u32).to_le_bytes();
-    block(
-        out,
-        ENHANCED_PACKET,
-        &words,
-        packet.frame,
-        &[
-            (OPT_COMMENT, packet.comment.as_bytes()),
-            (EPB_FLAGS, &flags),
-        ],
-    );
+    let options = [
+        (OPT_COMMENT, packet.comment.as_bytes()),
+        (EPB_FLAGS, flags.as_slice()),
+    ];
+    block(out, ENHANCED_PACKET, &words, packet.frame, &options);
 }
 
 fn block(out: &mut Vec<u8>, kind: u32, words: &[u32], data: &[u8], options: &[(u16, &[u8])]) {
     let start = out.len();
-    out.extend(
-        [kind, 0]
-            .iter()
-            .chain(words)
-            .flat_map(|it| it.to_le_bytes()),
-    );
+    for word in [kind, 0].iter().chain(words) {
+        out.extend(word.to_le_bytes());
+    }
     padded(out, data);
     for (code, value) in options {
         if let Ok(length @ 1..) = u16::try_from(value.len()) {

@@ -30,7 +30,6 @@ impl Default for ReplayWindow {
 }
 
 impl ReplayWindow {
-    /// Creates an empty window for `incarnation`.
     const fn for_incarnation(incarnation: u32) -> Self {
         Self {
             newest: MessageId {
@@ -42,29 +41,26 @@ impl ReplayWindow {
     }
 
     /// Records a message. Returns `false` if it is a duplicate or older than the window.
-    pub fn is_new(&mut self, mark: MessageId) -> bool {
-        if mark.incarnation > self.newest.incarnation {
-            *self = Self::for_incarnation(mark.incarnation);
+    pub fn is_new(&mut self, id: MessageId) -> bool {
+        if id.incarnation > self.newest.incarnation {
+            *self = Self::for_incarnation(id.incarnation);
         }
-        let (newest, this) = (self.newest.number / WORD_BITS, mark.number / WORD_BITS);
-        if mark.incarnation < self.newest.incarnation || this + RING_WORDS as u64 <= newest {
+        let (newest, this) = (self.newest.number / WORD_BITS, id.number / WORD_BITS);
+        if id.incarnation < self.newest.incarnation || this + RING_WORDS as u64 <= newest {
             return false;
         }
         // Clear the ring words that are reused as the window advances.
         for word in (newest + 1..=this).take(RING_WORDS) {
             self.put(word, 0);
         }
-        self.newest = self.newest.max(mark);
-        let (word, bit) = (self.word(this), 1 << (mark.number % WORD_BITS));
+        self.newest = self.newest.max(id);
+        let (word, bit) = (self.word(this), 1 << (id.number % WORD_BITS));
         self.put(this, word | bit);
         word & bit == 0
     }
 
     fn word(&self, number: u64) -> u64 {
-        self.ring
-            .get(ring_index(number))
-            .copied()
-            .unwrap_or_default()
+        self.ring.get(ring_index(number)).copied().unwrap_or(0)
     }
 
     fn put(&mut self, number: u64, word: u64) {

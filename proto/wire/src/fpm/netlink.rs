@@ -74,9 +74,8 @@ impl<'a> Attributes<'a> {
             let length = u16_at(rest, 0).map(usize::from);
             let (&[_, _, a, b], value) =
                 take::<ATTRIBUTE_HEADER>(&mut rest, length, "an attribute")?;
-            if let Some(known) = all.0.get_mut(usize::from(
-                u16::from_ne_bytes([a, b]) & ATTRIBUTE_TYPE_MASK,
-            )) {
+            let kind = u16::from_ne_bytes([a, b]) & ATTRIBUTE_TYPE_MASK;
+            if let Some(known) = all.0.get_mut(usize::from(kind)) {
                 *known = Some(value);
             }
         }

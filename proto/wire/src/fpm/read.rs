@@ -54,30 +54,20 @@ fn frame(mut rest: &[u8], messages: &mut Vec<Message>) -> Result<(), Malformed> 
 fn route(kind: u16, body: &[u8]) -> Result<Option<Message>, Malformed> {
     let parts = body.split_first_chunk::<{ nl::ROUTE_HEADER }>();
     let (header, rest) = parts.ok_or(Malformed::Length("a route"))?;
-    let [
-        family,
-        length,
-        source_length,
-        _,
-        table,
-        protocol,
-        _,
-        what,
-        ..,
-    ] = *header;
+    let [family, length, src_len, _, table, protocol, _, what, ..] = *header;
     let attributes = Attributes::read(rest)?;
     let table = attributes.number(nl::RTA_TABLE)?.unwrap_or(table.into());
     // The older module numbers the main table 0.
     let is_main = [0, u32::from(nl::RT_TABLE_MAIN)].contains(&table);
-    let everywhere = match family {
-        nl::AF_INET if is_main && source_length == 0 => IpAddr::from([0; 4]),
-        nl::AF_INET6 if is_main && source_length == 0 => IpAddr::from([0_u8; 16]),
+    let unspecified = match family {
+        nl::AF_INET if is_main && src_len == 0 => IpAddr::from([0; 4]),
+        nl::AF_INET6 if is_main && src_len == 0 => IpAddr::from([0_u8; 16]),
         _ => return Ok(None),
     };
     let destination = address(attributes.get(nl::RTA_DST))?;
     let prefix = destination
-        .or((length == 0).then_some(everywhere))
-        .filter(|destination| destination.is_ipv4() == everywhere.is_ipv4())
+        .or((length == 0).then_some(unspecified))
+        .filter(|destination| destination.is_ipv4() == unspecified.is_ipv4())
         .and_then(|destination| IpNet::new(destination, length).ok())
         .ok_or(Malformed::Field("a route's prefix"))?
         .trunc();
@@ -116,10 +106,10 @@ fn hop(attributes: &Attributes<'_>, device: u32, weight: u16) -> Result<Option<H
     let other_family = attributes.get(nl::RTA_VIA);
     let other_family = other_family.map(|via| via.get(2..).unwrap_or_default());
     let gateway = address(attributes.get(nl::RTA_GATEWAY).or(other_family))?;
-    let wrapping = attributes
+    let encapsulation = attributes
         .get(nl::RTA_ENCAP)
         .or(attributes.get(nl::RTA_NEWDST));
-    Ok(wrapping.is_none().then_some(Hop {
+    Ok(encapsulation.is_none().then_some(Hop {
         device,
         gateway,
         weight,

@@ -38,10 +38,8 @@ pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
                 .map_or(nl::RTM_DELNEXTHOP, |_| nl::RTM_NEWNEXTHOP)
         }
     };
-    let (whole, inner) = (
-        length_since(out, frame),
-        u32::from(length_since(out, start)),
-    );
+    let whole = length_since(out, frame);
+    let inner = u32::from(length_since(out, start));
     put(out, frame + 2, whole.to_be_bytes());
     put(out, start, inner.to_ne_bytes());
     put(out, start + 4, kind.to_ne_bytes());

@@ -9,37 +9,24 @@ use crate::ipv4;
 /// Builds and matches the ICMP echo messages of one address family and identifier.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Echo {
-    family: Icmp,
+    is_ipv4: bool,
     id: u16,
-}
-
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Icmp {
-    V4,
-    V6,
 }
 
 impl Echo {
     /// Uses the address family of `remote`. `id` distinguishes the replies from those for other programs.
     pub const fn new(remote: IpAddr, id: u16) -> Self {
-        let family = match remote {
-            IpAddr::V4(_) => Icmp::V4,
-            IpAddr::V6(_) => Icmp::V6,
-        };
-        Self { family, id }
+        let is_ipv4 = remote.is_ipv4();
+        Self { is_ipv4, id }
     }
 
     /// An echo request (RFC 792, RFC 4443 §4.1). The kernel fills in ICMPv6's checksum.
     pub fn request(self, sequence: u16) -> [u8; 8] {
-        match self.family {
-            Icmp::V4 => {
-                let checksum = Sum::new()
-                    .bytes(&self.message(v4::ECHO_REQUEST, 0, sequence))
-                    .checksum();
-                self.message(v4::ECHO_REQUEST, checksum, sequence)
-            }
-            Icmp::V6 => self.message(v6::ECHO_REQUEST, 0, sequence),
+        if !self.is_ipv4 {
+            return self.message(v6::ECHO_REQUEST, 0, sequence);
         }
+        let sum = Sum::new().bytes(&self.message(v4::ECHO_REQUEST, 0, sequence));
+        self.message(v4::ECHO_REQUEST, sum.checksum(), sequence)
     }
 
     const fn message(self, kind: u8, checksum: u16, sequence: u16) -> [u8; 8] {
@@ -52,13 +39,12 @@ impl Echo {
     /// Whether a raw socket has received the reply to the request with this sequence. In IPv4 the
     /// packet comes with its header.
     pub fn is_reply(self, packet: &[u8], sequence: u16) -> bool {
-        let (message, kind) = match self.family {
-            Icmp::V4 => {
-                let header = ipv4::Header::parse(packet).ok();
-                let message = header.and_then(|header| packet.get(header.header_len..));
-                (message, v4::ECHO_REPLY)
-            }
-            Icmp::V6 => (Some(packet), v6::ECHO_REPLY),
+        let (message, kind) = if self.is_ipv4 {
+            let header = ipv4::Header::parse(packet).ok();
+            let message = header.and_then(|header| packet.get(header.header_len..));
+            (message, v4::ECHO_REPLY)
+        } else {
+            (Some(packet), v6::ECHO_REPLY)
         };
         let wanted = self.message(kind, 0, sequence);
         message

@@ -222,11 +222,8 @@ impl Sender {
             body.extend(octets(record.group));
             body.extend(record.sources.iter().copied().flat_map(octets));
         }
-        self.frame(
-            self.link_group(22),
-            [self.select(IGMP_V3_REPORT, MLD_V2_REPORT), 0],
-            &body,
-        )
+        let kind = self.select(IGMP_V3_REPORT, MLD_V2_REPORT);
+        self.frame(self.link_group(22), [kind, 0], &body)
     }
 
     /// Builds a report or a leave in IGMP version 2 or MLD version 1.
@@ -235,11 +232,8 @@ impl Sender {
         if is_member {
             self.frame(group, [self.select(IGMP_REPORT, MLD_REPORT), 0], &body)
         } else {
-            self.frame(
-                self.link_group(2),
-                [self.select(IGMP_LEAVE, MLD_DONE), 0],
-                &body,
-            )
+            let kind = self.select(IGMP_LEAVE, MLD_DONE);
+            self.frame(self.link_group(2), [kind, 0], &body)
         }
     }
 

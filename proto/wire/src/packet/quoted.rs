@@ -65,17 +65,17 @@ fn embedded(
     transport: &[u8],
     layout: Layout,
 ) -> Result<Option<Embedded>, DropReason> {
-    if protocol.is_portless() {
-        let key = FlowKey {
-            src: Endpoint::new(src, 0),
-            dst: Endpoint::new(dst, 0),
-            protocol,
-        };
-        return Ok(Some(Embedded {
+    let with_ports = |(src_port, dst_port), echo_request| {
+        let (src, dst) = (Endpoint::new(src, src_port), Endpoint::new(dst, dst_port));
+        let key = FlowKey { src, dst, protocol };
+        Some(Embedded {
             key,
             layout,
-            echo_request: None,
-        }));
+            echo_request,
+        })
+    };
+    if protocol.is_portless() {
+        return Ok(with_ports((0, 0), None));
     }
     if !carries_sessions(protocol, src) {
         return Ok(None);
@@ -91,20 +91,11 @@ fn embedded(
         _ => return Ok(None),
     };
     let word = |at| be16(&first, at).ok_or(DropReason::Malformed);
-    let (src_port, dst_port) = match echo_request {
+    let ports = match echo_request {
         None => (word(0)?, word(2)?),
         Some(request) => echo_ports(request, word(icmp::IDENTIFIER)?),
     };
-    let key = FlowKey {
-        src: Endpoint::new(src, src_port),
-        dst: Endpoint::new(dst, dst_port),
-        protocol,
-    };
-    Ok(Some(Embedded {
-        key,
-        layout,
-        echo_request,
-    }))
+    Ok(with_ports(ports, echo_request))
 }
 
 /// Whether packets of this protocol have flow keys in the family.

@@ -122,12 +122,8 @@ pub fn offset_identification(
     }
     let l3 = packet.layout.l3;
     let old = be16(frame, l3 + IDENTIFICATION).ok_or(RewriteError::Frame)?;
-    let change = word(
-        frame,
-        l3 + IDENTIFICATION,
-        old.wrapping_add(offset),
-        Change::none(),
-    )?;
+    let new = old.wrapping_add(offset);
+    let change = word(frame, l3 + IDENTIFICATION, new, Change::none())?;
     update(frame, l3 + ipv4::at::CHECKSUM, |sum| change.apply(sum))
 }
 

@@ -1,6 +1,6 @@
 //! Clamping TCP's maximum segment size (RFC 9293 §3.7.1), for paths where "too big" gets lost.
 
-use crate::bytes::{array, be16, put16};
+use crate::bytes::{be16, put16};
 use crate::checksum::Change;
 use crate::packet::{IpPacket, Payload};
 use crate::tcp;
@@ -9,26 +9,15 @@ use crate::tcp;
 ///
 /// Segments without SYN or without the option stay as they are.
 pub fn clamp_mss(frame: &mut [u8], packet: &IpPacket, mss: u16) -> bool {
-    match packet.payload {
-        Payload::Tcp { flags, .. } if flags.syn() => clamp(frame, packet, mss).is_some(),
-        Payload::Tcp { .. }
-        | Payload::Udp { .. }
-        | Payload::Echo { .. }
-        | Payload::IcmpError(_)
-        | Payload::Ndp(_)
-        | Payload::OtherIcmp
-        | Payload::Vrrp
-        | Payload::LaterFragment
-        | Payload::Other => false,
-    }
+    let is_syn = matches!(packet.payload, Payload::Tcp { flags, .. } if flags.syn());
+    is_syn && clamp(frame, packet, mss).is_some()
 }
 
 fn clamp(frame: &mut [u8], packet: &IpPacket, mss: u16) -> Option<()> {
     let segment = frame.get_mut(packet.layout.l4..packet.layout.end)?;
     let header_len = tcp::Header::parse(segment)?.header_len;
     let at = tcp::mss_offset(segment.get(..header_len)?)?;
-    let [high, low] = array(segment, at)?;
-    let old = u16::from_be_bytes([high, low]);
+    let old = be16(segment, at)?;
     if old <= mss {
         return None;
     }

@@ -110,21 +110,12 @@ impl<'a> Attributes<'a> {
     pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), Invalid> {
         let is_v6 = |key: Option<FlowKey>| u16::from(key.is_some_and(|key| key.src.ip.is_ipv6()));
         let reverse = |key: FlowKey| WireFlowKey(WireFlowKey::of(key.reversed()).0.reversed());
-        put(
-            out,
-            FORWARD_V4 + is_v6(self.forward),
-            self.forward.map(WireFlowKey::of),
-        )?;
-        put(
-            out,
-            REVERSE_V4 + is_v6(self.reverse),
-            self.reverse.map(reverse),
-        )?;
-        put(
-            out,
-            if self.encrypted { ENCRYPTED_UUID } else { UUID },
-            self.uuid,
-        )?;
+        let forward = self.forward.map(WireFlowKey::of);
+        put(out, FORWARD_V4 + is_v6(self.forward), forward)?;
+        let reverse = self.reverse.map(reverse);
+        put(out, REVERSE_V4 + is_v6(self.reverse), reverse)?;
+        let uuid_type = if self.encrypted { ENCRYPTED_UUID } else { UUID };
+        put(out, uuid_type, self.uuid)?;
         put(out, SYN, self.syn)?;
         put(out, TENANT, self.tenant)?;
         put(out, SERVICE, self.service)?;

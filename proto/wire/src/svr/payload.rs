@@ -55,10 +55,8 @@ pub struct Secret {
 impl Secret {
     /// Applies the extract step of HKDF-SHA-256 (RFC 5869).
     pub fn new(text: &str) -> Self {
-        let digest = hmac::sign(
-            &hmac::Key::new(hmac::HMAC_SHA256, b"fingerprint"),
-            text.as_bytes(),
-        );
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"fingerprint");
+        let digest = hmac::sign(&key, text.as_bytes());
         Self {
             extracted: hkdf::Salt::new(hkdf::HKDF_SHA256, b"tandem svr payload 1")
                 .extract(text.as_bytes()),

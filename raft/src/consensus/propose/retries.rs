@@ -38,10 +38,7 @@ impl UnansweredAttempts {
         if !self.exists() || G::is_conclusive(outcome) {
             return Conclusion::Final;
         }
-        let is_same_generation = self
-            .0
-            .iter()
-            .all(|attempted_in| *attempted_in == generation);
+        let is_same_generation = self.0.iter().all(|other| *other == generation);
         if is_same_generation && G::is_conclusive_in_same_log(command, outcome) {
             Conclusion::FinalInThisLog
         } else {

@@ -28,14 +28,12 @@ impl TryRng for ThreadRng {
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(SEED.get().map_or_else(
-            || rand::rng().next_u64(),
-            |state| {
-                let (next, drawn) = split_mix(state);
-                SEED.set(Some(next));
-                drawn
-            },
-        ))
+        let Some(state) = SEED.get() else {
+            return Ok(rand::rng().next_u64());
+        };
+        let (next, drawn) = split_mix(state);
+        SEED.set(Some(next));
+        Ok(drawn)
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {

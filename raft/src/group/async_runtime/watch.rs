@@ -40,7 +40,6 @@ impl Drop for NotifyOnDrop {
     }
 }
 
-/// A receiving half of the watch channel.
 pub(crate) struct Receiver<T> {
     value: channel::Receiver<T>,
     notify: Arc<Notify>,
@@ -73,10 +72,8 @@ impl Watch for FifoWatch {
 
 impl<T: OptionalSend + OptionalSync> WatchSender<FifoWatch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), watch::SendError<T>> {
-        self.0
-            .value
-            .send(value)
-            .map_err(|refused| watch::SendError(refused.0))?;
+        let sent = self.0.value.send(value);
+        sent.map_err(|refused| watch::SendError(refused.0))?;
         self.0.notify.0.notify_waiters();
         Ok(())
     }

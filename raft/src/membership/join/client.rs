@@ -76,11 +76,8 @@ pub enum JoinError {
 }
 
 fn format_attempts(tried: &[(SocketAddr, String)]) -> String {
-    let lines: Vec<_> = tried
-        .iter()
-        .map(|(address, reason)| format!("  {address}: {reason}"))
-        .collect();
-    lines.join("\n")
+    let line = |(address, reason): &(SocketAddr, String)| format!("  {address}: {reason}");
+    tried.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// Joins the cluster with `token`, as the member `name` at `addresses`. A retry must use the same `key`, which proves
@@ -162,23 +159,16 @@ fn validate_reply(
     }
     let authority = certificate(&reply.authority)?.to_pem();
     let identity = own.to_pem() + &key.to_pem();
-    Credentials::from_pem(
-        authority.as_bytes(),
-        identity.as_bytes(),
-        identity.as_bytes(),
-    )
-    .map_err(|error| error.to_string())?;
+    let pem = identity.as_bytes();
+    Credentials::from_pem(authority.as_bytes(), pem, pem).map_err(|error| error.to_string())?;
     let given = |text: String| (!text.is_empty()).then_some(text);
+    let members = reply.members.into_iter().map(parse_member);
     Ok(Joined {
         cluster: token.cluster.to_string(),
         id: parse_node_id(reply.id)?,
         kind: kind(&reply.kind)?,
         router: Name::from(reply.router),
-        members: reply
-            .members
-            .into_iter()
-            .map(parse_member)
-            .collect::<Result<_, _>>()?,
+        members: members.collect::<Result<_, _>>()?,
         membership_version: membership_version(&reply.edition)?,
         timers: TimerSettings {
             rtt_ms: reply.rtt_ms,

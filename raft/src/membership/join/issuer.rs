@@ -7,6 +7,7 @@
 mod heartbeat_key;
 
 use std::fmt;
+use std::iter::once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -19,11 +20,13 @@ use raft_state::{
 use types::{Fingerprint, MemberKind, Name, NodeId};
 
 use super::validate::ValidatedJoin;
+use crate::error::root_cause;
 use crate::handle::Control;
 use crate::membership::signer::Signer;
 use crate::membership::update::{propose, set_member};
 use crate::network::grpc::tls::record_of;
 use crate::plan::{Applicant, Member, TimerSettings};
+use crate::protocol::codec::{invalid, refused};
 use crate::protocol::transport::RpcFailure;
 use heartbeat_key::HeartbeatKey;
 
@@ -36,7 +39,6 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Issuer {
     control: Control,
     signer: Signer,
-    /// The number of rejected join requests.
     rejected_joins: AtomicU64,
     heartbeat_key: HeartbeatKey,
 }
@@ -119,19 +121,15 @@ impl Issuer {
         let (kind, id, mode) = self.redeem(validated.token, &joiner).await?;
         // On a retry, keep the certificate issued earlier. It may have left the list if the member was replaced
         // meanwhile.
-        let earlier = before
-            .members()
-            .get(id)
-            .filter(|_| mode == CertificateUpdate::Add);
+        let earlier = before.members().get(id);
+        let earlier = earlier.filter(|_| mode == CertificateUpdate::Add);
         let earlier = earlier.and_then(|record| record.certificates.first().copied());
         let record = MemberRecord {
             id,
             name: joiner.name,
             kind,
             addresses: joiner.addresses,
-            certificates: core::iter::once(record_of(&certificate))
-                .chain(earlier)
-                .collect(),
+            certificates: once(record_of(&certificate)).chain(earlier).collect(),
             software: validated.software,
             since_unix_s: self.now(),
             membership_state: MembershipState::Member,
@@ -192,22 +190,19 @@ impl Issuer {
         renewal: RenewRequest,
     ) -> Result<RenewReply, RpcFailure> {
         if renewal.cluster_id != self.control.local.cluster_id {
-            return Err(refused("the request is for another cluster".to_owned()));
+            return Err(refused("the request is for another cluster"));
         }
         let request = CertificateRequest {
             public_key: renewal.public_key.to_vec(),
             signature: renewal.signature.to_vec(),
         };
         let is_its_own = |presented| {
-            self.control
-                .state()
-                .members()
-                .accepts_certificate(id, presented)
+            let state = self.control.state();
+            state.members().accepts_certificate(id, presented)
         };
         if !presented.is_none_or(is_its_own) {
-            return Err(refused(format!(
-                "node {id} was replaced by another machine"
-            )));
+            let reason = format!("node {id} was replaced by another machine");
+            return Err(refused(reason));
         }
         let certificate = self.certify((id, presented), &request).await?;
         Ok(RenewReply {
@@ -228,9 +223,7 @@ impl Issuer {
         let name = Label::new(record.name.as_str()).map_err(|error| refused(error.to_string()))?;
         let certificate = self.sign((&name, record.kind), request)?;
         let in_use = in_use.filter(|presented| state.members().accepts_certificate(id, *presented));
-        record.certificates = core::iter::once(record_of(&certificate))
-            .chain(in_use)
-            .collect();
+        record.certificates = once(record_of(&certificate)).chain(in_use).collect();
         self.commit_member(record, CertificateUpdate::Add).await?;
         Ok(certificate)
     }
@@ -245,7 +238,7 @@ impl Issuer {
         self.signer
             .authority
             .sign(member, request, self.now(), Authority::MEMBER_LIFETIME)
-            .map_err(|error| invalid(&root_cause(&error)))
+            .map_err(|error| invalid(root_cause(&error).to_string()))
     }
 
     fn now(&self) -> u64 {
@@ -308,22 +301,19 @@ impl Issuer {
             joining: joiner.clone(),
             now_unix_s: self.now(),
         };
-        match propose(&self.control, command).await? {
-            MembersOutcome::Redeemed {
-                kind,
-                id,
-                certificates,
-            } => Ok((kind, id, certificates)),
-            MembersOutcome::TokenRefused(refusal) => Err(refused(refusal.to_string())),
-            other @ (MembersOutcome::TokenAdded
-            | MembersOutcome::TokensRevoked { .. }
-            | MembersOutcome::MemberSet
-            | MembersOutcome::NameTaken { .. }
-            | MembersOutcome::Leaving
-            | MembersOutcome::Removed
-            | MembersOutcome::NotAMember
-            | MembersOutcome::LastNode) => Err(refused(other.to_string())),
+        let outcome = propose(&self.control, command).await?;
+        if let MembersOutcome::TokenRefused(refusal) = outcome {
+            return Err(refused(refusal.to_string()));
         }
+        let MembersOutcome::Redeemed {
+            kind,
+            id,
+            certificates,
+        } = outcome
+        else {
+            return Err(refused(outcome.to_string()));
+        };
+        Ok((kind, id, certificates))
     }
 
     /// Commits `record` to the member list, and waits until it is applied locally.
@@ -387,33 +377,8 @@ fn to_joined_member(member: &Member) -> JoinedMember {
 
 /// Whether `refusal` is permanent, as it is for a used or expired token.
 const fn is_final(refusal: &TokenRefusal) -> bool {
-    match refusal {
-        TokenRefusal::Expired { .. } | TokenRefusal::Used { .. } => true,
-        TokenRefusal::Unknown
-        | TokenRefusal::NameTaken { .. }
-        | TokenRefusal::OtherName { .. }
-        | TokenRefusal::AddressTaken { .. }
-        | TokenRefusal::Addresses { .. }
-        | TokenRefusal::NoMemberToReplace { .. }
-        | TokenRefusal::Full { .. }
-        | TokenRefusal::IdsExhausted
-        | TokenRefusal::TooMany { .. } => false,
-    }
-}
-
-fn refused(reason: String) -> RpcFailure {
-    RpcFailure::Refused(reason)
-}
-
-fn invalid(reason: &str) -> RpcFailure {
-    RpcFailure::Invalid(reason.to_owned())
-}
-
-/// The message of the innermost source of `error`, which is the most specific one.
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
+    matches!(
+        refusal,
+        TokenRefusal::Expired { .. } | TokenRefusal::Used { .. }
+    )
 }

@@ -77,11 +77,8 @@ impl Quoted {
     fn new(text: &str) -> Self {
         let mut characters = text.chars();
         let begin: String = characters.by_ref().take(MAX_ECHOED_CHARS).collect();
-        let more = if characters.next().is_some() {
-            "…"
-        } else {
-            ""
-        };
+        let is_cut = characters.next().is_some();
+        let more = if is_cut { "…" } else { "" };
         Self(format!("{begin:?}{more}"))
     }
 }
@@ -112,41 +109,39 @@ pub(crate) struct ValidatedJoin {
 
 impl ValidatedJoin {
     /// Validates a join request received by a member of `cluster`.
-    pub(crate) fn validate(cluster: &str, join_request: JoinRequest) -> Result<Self, InvalidJoin> {
-        if join_request.cluster_id != cluster {
+    pub(crate) fn validate(cluster: &str, request: JoinRequest) -> Result<Self, InvalidJoin> {
+        if request.cluster_id != cluster {
             return Err(InvalidJoin::OtherCluster {
                 ours: cluster.to_owned(),
-                theirs: Quoted::new(&join_request.cluster_id),
+                theirs: Quoted::new(&request.cluster_id),
             });
         }
-        version::check(join_request.protocol, types::ClusterVersion::OLDEST)?;
-        if join_request.name.len() > NAME_CHARACTERS {
-            return Err(InvalidJoin::LongName(join_request.name.len()));
+        version::check(request.protocol, types::ClusterVersion::OLDEST)?;
+        if request.name.len() > NAME_CHARACTERS {
+            return Err(InvalidJoin::LongName(request.name.len()));
         }
-        let name = Label::new(&join_request.name)?;
-        let secret = Secret::from_bytes(&join_request.secret)
-            .ok_or(InvalidJoin::Secret(join_request.secret.len()))?;
-        let addresses = addresses(&join_request.addresses)?;
+        let name = Label::new(&request.name)?;
+        let secret =
+            Secret::from_bytes(&request.secret).ok_or(InvalidJoin::Secret(request.secret.len()))?;
+        let addresses = addresses(&request.addresses)?;
         let printable = |text: &str| text.chars().all(|character| character.is_ascii_graphic());
-        if join_request.software.len() > MAX_SOFTWARE_VERSION_LEN
-            || !printable(&join_request.software)
-        {
-            return Err(InvalidJoin::Software(Quoted::new(&join_request.software)));
+        if request.software.len() > MAX_SOFTWARE_VERSION_LEN || !printable(&request.software) {
+            return Err(InvalidJoin::Software(Quoted::new(&request.software)));
         }
-        let request = CertificateRequest {
-            public_key: join_request.public_key.to_vec(),
-            signature: join_request.signature.to_vec(),
+        let certificate_request = CertificateRequest {
+            public_key: request.public_key.to_vec(),
+            signature: request.signature.to_vec(),
         };
         Ok(Self {
             token: secret.hash(),
             joiner: JoiningMember {
                 name: name.to_name(),
-                key: fingerprint(&request.public_key),
+                key: fingerprint(&certificate_request.public_key),
                 addresses,
             },
             name,
-            request,
-            software: join_request.software,
+            request: certificate_request,
+            software: request.software,
         })
     }
 }

@@ -28,13 +28,10 @@ impl<S> Cancellable<S> {
         }
     }
 
-    /// The wrapped stream.
     pub(crate) const fn inner(&self) -> &S {
         &self.stream
     }
-}
 
-impl<S> Cancellable<S> {
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         self.is_cancelled = self.is_cancelled || self.cancel.poll_unpin(context).is_ready();
         if self.is_cancelled {

@@ -16,7 +16,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::Status;
 use tonic::transport::Endpoint;
-use types::NodeId;
 
 use super::cancellable::Cancellable;
 use super::channel::{Channel, PING_TIMEOUT};
@@ -58,7 +57,11 @@ pub(super) async fn dial(
     match tokio::time::timeout(2 * connect, connecting.boxed()).await {
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => {
-            record_tls_rejection(local, member.id, &error);
+            // A TLS error (another cluster's certificate, a wrong clock, no TLS) needs an operator, and would otherwise
+            // look like a member that is down.
+            if let Some(reason) = tls_rejection_reason(&error) {
+                local.record_rejection(member.id, &reason);
+            }
             Err(unavailable(address, &root_cause(&error)))
         }
         Err(_) => Err(unavailable(address, "no answer")),
@@ -99,14 +102,14 @@ pub(super) async fn dial_once(
 async fn connect_tcp(
     local: &LocalState,
     address: SocketAddr,
-    member_ips: usize,
+    address_count: usize,
 ) -> io::Result<TcpStream> {
     let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
     let stream = tokio::time::timeout(connect, TcpStream::connect(address))
         .await
         .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     stream.set_nodelay(true)?;
-    if member_ips > 1 {
+    if address_count > 1 {
         let timeout = TCP_USER_TIMEOUT + 2 * local.timing.rtt;
         let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         setsockopt(&stream, sockopt::TcpUserTimeout, &millis)?;
@@ -126,20 +129,11 @@ async fn connect_tls(
         .server_name(&member.name)
         .ok_or_else(|| io::Error::other("the member name is not valid in a certificate"))?;
     let stream = connect_tcp(local, address, member.addresses.len()).await?;
-    let connected = tls.connector().connect(name, stream).await;
-    let stream = connected?;
+    let stream = tls.connector().connect(name, stream).await?;
     let presented = stream.get_ref().1.peer_certificates().unwrap_or_default();
     tls.check_member(local, member, presented)
         .map_err(|failure| io::Error::new(io::ErrorKind::PermissionDenied, failure.to_string()))?;
     Ok(stream)
-}
-
-/// Records a TLS error as a rejection reason. Such errors (another cluster's certificate, a wrong clock, no TLS) need
-/// an operator, and would otherwise look like a member that is down.
-fn record_tls_rejection(local: &LocalState, member: NodeId, error: &(dyn Error + 'static)) {
-    if let Some(reason) = tls_rejection_reason(error) {
-        local.record_rejection(member, &reason);
-    }
 }
 
 /// The TLS error among the sources of `error`, if any, as a message that is always the same for the same cause.
@@ -209,6 +203,7 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
 mod tests {
     use nix::sys::socket::getsockopt;
     use tokio::net::TcpListener;
+    use types::NodeId;
 
     use super::*;
     use crate::peers::local::tests::pair_with_witness;

@@ -42,7 +42,6 @@ pub(crate) struct Peer {
 #[derive(Debug, Default)]
 struct Connection {
     channel: Option<Channel>,
-    /// The index of the member's address that is in use.
     address_index: usize,
     /// Incremented for each new connection, so that a late failure on an old one does not close its successor.
     serial: u64,
@@ -87,7 +86,7 @@ impl Peer {
     /// Returns the connection for the traffic class `class`, and connects if necessary.
     pub(crate) async fn connected(&self, class: TrafficClass) -> Result<ConnectionHandle, Status> {
         let requested_at = self.local.clock.now();
-        let mut connection = self.lane(class).lock().await;
+        let mut connection = self.connection(class).lock().await;
         connection.channel.take_if(|channel| channel.is_closed());
         let renewed = self.tls.as_ref().map_or(0, Tls::renewal_count);
         let channel = match &connection.channel {
@@ -125,14 +124,14 @@ impl Peer {
         if merely_slow || status.code() == tonic::Code::FailedPrecondition {
             return;
         }
-        let mut connection = self.lane(class).lock().await;
+        let mut connection = self.connection(class).lock().await;
         if connection.serial == connected.serial && connection.channel.take().is_some() {
             connection.address_index += 1;
         }
     }
 
-    fn lane(&self, lane: TrafficClass) -> &Mutex<Connection> {
-        match lane {
+    fn connection(&self, class: TrafficClass) -> &Mutex<Connection> {
+        match class {
             TrafficClass::Urgent => &self.urgent,
             TrafficClass::Bulk => &self.bulk,
         }
@@ -144,17 +143,15 @@ impl Peer {
         credentials_version: u64,
         requested_at: Instant,
     ) -> Result<Channel, Status> {
-        if let Some((_, why)) = connection
-            .failure
-            .as_ref()
-            .filter(|(at, _)| *at > requested_at)
+        if let Some((at, why)) = &connection.failure
+            && *at > requested_at
         {
             return Err(why.clone());
         }
         let addresses = &self.member.addresses;
         let mut last = Status::unavailable(format!("{} has no address", self.member.name));
         let dead = self.local.unreachable_addresses.cloned();
-        let any_reachable = addresses.iter().any(|way| !dead.contains(&way.ip()));
+        let any_reachable = addresses.iter().any(|it| !dead.contains(&it.ip()));
         for _ in 0..addresses.len() {
             let address_index = connection.address_index % addresses.len();
             let Some(address) = addresses.get(address_index) else {

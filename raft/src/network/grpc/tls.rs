@@ -44,13 +44,8 @@ impl Tls {
         let proof = named
             .as_ref()
             .and_then(|it| ca_key_proof(files, &credentials, it));
-        let credentials = credentials
-            .with_proof(proof)
-            .map_err(|source| StartError::Tls {
-                cert: files.cert.clone(),
-                ca: files.ca.clone(),
-                source,
-            })?;
+        let credentials = credentials.with_proof(proof);
+        let credentials = credentials.map_err(|source| unusable(files, source))?;
         let tls = Self(Arc::new(Shared {
             current: ArcSwap::from_pointee(credentials),
             renewal_count: AtomicU64::new(0),
@@ -78,12 +73,10 @@ impl Tls {
         })
     }
 
-    /// The credentials currently in use.
     pub(crate) fn current(&self) -> Arc<Credentials> {
         self.0.current.load_full()
     }
 
-    /// The number of certificate renewals since startup.
     pub(crate) fn renewal_count(&self) -> u64 {
         self.0.renewal_count.load(Ordering::Acquire)
     }
@@ -174,13 +167,16 @@ pub(crate) fn read_credentials(files: &TlsFiles) -> Result<Credentials, StartErr
             source,
         })
     };
-    Credentials::from_pem(&read(&files.ca)?, &read(&files.cert)?, &read(&files.key)?).map_err(
-        |source| StartError::Tls {
-            cert: files.cert.clone(),
-            ca: files.ca.clone(),
-            source,
-        },
-    )
+    Credentials::from_pem(&read(&files.ca)?, &read(&files.cert)?, &read(&files.key)?)
+        .map_err(|source| unusable(files, source))
+}
+
+fn unusable(files: &TlsFiles, source: identity::CredentialsError) -> StartError {
+    StartError::Tls {
+        cert: files.cert.clone(),
+        ca: files.ca.clone(),
+        source,
+    }
 }
 
 /// Creates the proof that `node` holds the CA key. Returns `None` without a usable key; loading the signer reports why.
@@ -202,11 +198,9 @@ pub(crate) fn identify(
     chain: &[CertificateDer<'_>],
 ) -> Option<CertificateRecord> {
     let now_unix_s = local.clock.unix_millis() / 1_000;
-    Some(lookup_record(
-        &Presented::of(chain)?,
-        local.roster.current().list(),
-        now_unix_s,
-    ))
+    let presented = Presented::of(chain)?;
+    let view = local.roster.current();
+    Some(lookup_record(&presented, view.list(), now_unix_s))
 }
 
 /// Builds the record under which `presented` is looked up in the member list.

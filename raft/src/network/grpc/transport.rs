@@ -67,9 +67,7 @@ impl GrpcTransport {
         peers.insert(node, Arc::clone(&peer));
         Ok(peer)
     }
-}
 
-impl GrpcTransport {
     pub(crate) fn local(&self) -> &LocalState {
         &self.local
     }
@@ -89,9 +87,8 @@ impl GrpcTransport {
         };
         let peer = self.peer(node)?;
         let send = async move |mut client: PeeringClient<Channel>| client.consult(request).await;
-        Ok(send_request(&peer, TrafficClass::Bulk, timeout, send)
-            .await?
-            .answer)
+        let reply = send_request(&peer, TrafficClass::Bulk, timeout, send).await?;
+        Ok(reply.answer)
     }
 
     /// Requests a new certificate for this member from `node`.
@@ -151,10 +148,8 @@ impl Transport for GrpcTransport {
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            send_request(&peer, class, timeout, async move |mut client| {
-                client.call(request).await
-            })
-            .await
+            let send = async move |mut client: PeeringClient<Channel>| client.call(request).await;
+            send_request(&peer, class, timeout, send).await
         })
     }
 
@@ -184,13 +179,8 @@ impl Transport for GrpcTransport {
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            send_request(
-                &peer,
-                TrafficClass::Urgent,
-                timeout,
-                async move |mut client| client.hello(request).await,
-            )
-            .await
+            let send = async move |mut client: PeeringClient<Channel>| client.hello(request).await;
+            send_request(&peer, TrafficClass::Urgent, timeout, send).await
         })
     }
 

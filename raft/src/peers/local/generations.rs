@@ -15,15 +15,15 @@ impl LocalState {
         self.generation.store(generation, Ordering::Relaxed);
     }
 
-    /// Records that this incarnation was a member of `cluster_generation` and has discarded that log.
-    pub(crate) fn record_left(&self, cluster_generation: ClusterGeneration) {
-        self.left_generations.lock().insert(cluster_generation);
+    /// Records that this incarnation was a member of `generation` and has discarded that log.
+    pub(crate) fn record_left(&self, generation: ClusterGeneration) {
+        self.left_generations.lock().insert(generation);
     }
 
-    /// Whether this incarnation has left `cluster_generation`. It must not rejoin under the same Raft node ID, because
+    /// Whether this incarnation has left `generation`. It must not rejoin under the same Raft node ID, because
     /// it has discarded entries that it acknowledged there.
-    pub(crate) fn has_left(&self, cluster_generation: ClusterGeneration) -> bool {
-        self.left_generations.lock().contains(&cluster_generation)
+    pub(crate) fn has_left(&self, generation: ClusterGeneration) -> bool {
+        self.left_generations.lock().contains(&generation)
     }
 
     /// Whether the `generation` reported by `member` is implausibly far ahead of any known here. A witness may be one
@@ -40,10 +40,10 @@ impl LocalState {
         generation > max_generation
     }
 
-    /// Whether this node has held data of a later cluster generation than `cluster_generation`, or of a competing one
+    /// Whether this node has held data of a later cluster generation than `generation`, or of a competing one
     /// with the same number, according to its disk or `node.toml`. Joining would silently lose those commits.
-    pub(crate) fn had_data_beyond(&self, cluster_generation: ClusterGeneration) -> bool {
-        self.reached_generation().is_beyond(cluster_generation)
+    pub(crate) fn had_data_beyond(&self, generation: ClusterGeneration) -> bool {
+        self.reached_generation().is_beyond(generation)
     }
 
     /// The latest cluster generation for which this node has held data. Empty for a witness, which holds none.
@@ -90,9 +90,9 @@ impl LocalState {
         }
     }
 
-    /// Whether a reachable node cannot join `cluster_generation` because it has lost data of a later or competing one.
-    pub(crate) fn peer_lost_data_beyond(&self, cluster_generation: ClusterGeneration) -> bool {
-        self.lost().any(|lost| lost.is_beyond(cluster_generation))
+    /// Whether a reachable node cannot join `generation` because it has lost data of a later or competing one.
+    pub(crate) fn peer_lost_data_beyond(&self, generation: ClusterGeneration) -> bool {
+        self.lost().any(|lost| lost.is_beyond(generation))
     }
 
     /// The highest cluster generation number whose data a reachable node has lost; 0 for none. That node joins no
@@ -125,12 +125,10 @@ pub(crate) struct ReachedGeneration {
 }
 
 impl ReachedGeneration {
-    /// Whether this generation is later than `cluster_generation` or competes with it, and so may have commits that it
-    /// lacks.
-    pub(crate) fn is_beyond(self, cluster_generation: ClusterGeneration) -> bool {
-        let is_rival = |held: ClusterGeneration| {
-            held.generation == cluster_generation.generation && held != cluster_generation
-        };
-        self.generation > cluster_generation.generation || self.held.is_some_and(is_rival)
+    /// Whether this generation is later than `other` or competes with it, and so may have commits that it lacks.
+    pub(crate) fn is_beyond(self, other: ClusterGeneration) -> bool {
+        let is_rival =
+            |held: ClusterGeneration| held.generation == other.generation && held != other;
+        self.generation > other.generation || self.held.is_some_and(is_rival)
     }
 }

@@ -38,9 +38,8 @@ impl LocalState {
     /// Whether the local store has no record of `last_active`, an incarnation of this member that voted or published
     /// sessions. The store then lacks that incarnation's votes and acknowledgements.
     pub(crate) fn store_missed_incarnation(&self, last_active: Incarnation) -> bool {
-        let is_hidden = self
-            .suspected_rollback
-            .is_some_and(|suspected_rollback| suspected_rollback.contains(last_active));
+        let suspected = self.suspected_rollback;
+        let is_hidden = suspected.is_some_and(|range| range.contains(last_active));
         let is_later = last_active > self.store_incarnation.unwrap_or(self.incarnation);
         last_active != self.incarnation && (is_later || is_hidden)
     }
@@ -73,18 +72,19 @@ impl LocalState {
     }
 
     /// Waits until the rollback check is complete. Cancel safe.
-    pub(crate) async fn settled(&self) {
-        let mut settled = self.rollback_checked.subscribe();
+    pub(crate) async fn wait_for_rollback_check(&self) {
+        let mut checked = self.rollback_checked.subscribe();
         // The wait cannot fail, because `self` owns the sender.
-        let _settled = settled.wait_for(|settled| *settled).await;
+        let _checked = checked.wait_for(|checked| *checked).await;
     }
 
     /// Waits up to `timeout` for the rollback check. Returns whether the store and the incarnation are confirmed as
     /// current. Cancel safe.
     pub(crate) async fn is_confirmed_current(&self, timeout: Duration) -> bool {
-        let settled = !self.needs_rollback_check()
-            || tokio::time::timeout(timeout, self.settled()).await.is_ok();
-        settled && self.outdated.get().is_none()
+        let check = self.wait_for_rollback_check();
+        let checked =
+            !self.needs_rollback_check() || tokio::time::timeout(timeout, check).await.is_ok();
+        checked && self.outdated.get().is_none()
     }
 
     /// Records that the store or the running incarnation is outdated.
@@ -94,26 +94,24 @@ impl LocalState {
 
     /// Waits until the store or the running incarnation is marked as outdated, and returns which. Cancel safe.
     pub(crate) async fn outdated(&self) -> Outdated {
-        let mut past = self.outdated.subscribe();
-        let known = past.wait_for(Option::is_some).await;
-        known
-            .ok()
-            .and_then(|past| *past)
-            .unwrap_or(Outdated::Incarnation)
+        let mut mark = self.outdated.subscribe();
+        let known = mark.wait_for(Option::is_some).await;
+        let known = known.ok().and_then(|mark| *mark);
+        known.unwrap_or(Outdated::Incarnation)
     }
 
     /// Waits until the store is not marked as outdated. Cancel safe.
     pub(crate) async fn wait_until_store_is_current(&self) {
-        let mut past = self.outdated.subscribe();
+        let mut mark = self.outdated.subscribe();
         // The wait cannot fail, because `self` owns the sender.
-        let _current = past.wait_for(|past| *past != Some(Outdated::Store)).await;
+        let _current = mark.wait_for(|mark| *mark != Some(Outdated::Store)).await;
     }
 
     /// Clears the outdated mark of the store, after its content has been replaced.
     pub(crate) fn clear_outdated_store(&self) {
-        self.outdated.send_if_modified(|past| {
-            let was_outdated = *past == Some(Outdated::Store);
-            *past = past.filter(|_| !was_outdated);
+        self.outdated.send_if_modified(|mark| {
+            let was_outdated = *mark == Some(Outdated::Store);
+            *mark = mark.filter(|_| !was_outdated);
             was_outdated
         });
     }

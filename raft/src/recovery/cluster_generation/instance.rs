@@ -31,16 +31,12 @@ pub(crate) struct ControlStatePublisher {
 
 impl ControlStatePublisher {
     pub(super) fn publish(&self, index: u64, state: &ControlState) {
-        let membership_version = MembershipVersion {
-            generation: self.generation,
-            index,
-        };
-        self.local.set_cluster_version(state.cluster_version());
-        self.local
-            .roster
-            .update(state.members(), membership_version);
-        if let Some(removal) = state.members().removal(self.local.member.id) {
-            self.local.record_removal(removal.into());
+        let (local, generation) = (&self.local, self.generation);
+        let version = MembershipVersion { generation, index };
+        local.set_cluster_version(state.cluster_version());
+        local.roster.update(state.members(), version);
+        if let Some(removal) = state.members().removal(local.member.id) {
+            local.record_removal(removal.into());
         }
         self.states.send(state.clone());
     }

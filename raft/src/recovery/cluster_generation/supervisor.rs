@@ -60,7 +60,6 @@ impl ControlSupervisor {
         }
         while let Some(request) = channels.force_quorum_requests.recv().await {
             let stopped = ForceQuorumError::Stopped(reason.clone());
-            // The requester may have stopped waiting.
             let _caller_gone = request.done.send(Err(stopped));
         }
     }
@@ -72,7 +71,8 @@ impl ControlSupervisor {
         channels: &mut SupervisorInputs,
     ) -> String {
         let mut pending_reply: PendingReply = None;
-        let mut store_is_behind = self.control.local.store_is_behind;
+        let local = &self.control.local;
+        let mut store_is_behind = local.store_is_behind;
         loop {
             let cluster_generation = match self.stored_generation(&recovered) {
                 Some(cluster_generation) => cluster_generation,
@@ -83,12 +83,10 @@ impl ControlSupervisor {
             {
                 return error.to_string();
             }
-            self.control
-                .local
-                .set_generation(cluster_generation.generation);
+            local.set_generation(cluster_generation.generation);
             let quarantine = std::mem::take(&mut recovered.quarantine);
             // Only the store found at process start can be outdated.
-            let is_sole_voter = recovered.is_sole_voter(self.control.local.member.id);
+            let is_sole_voter = recovered.is_sole_voter(local.member.id);
             let is_outdated = std::mem::take(&mut store_is_behind) && is_sole_voter;
             let parts = (cluster_generation, recovered);
             let started =
@@ -116,10 +114,8 @@ impl ControlSupervisor {
             };
             let quarantine = task.into_quarantine();
             self.control.slot.set(None);
-            match self
-                .transition(end, (instance, is_sole_voter), quarantine)
-                .await
-            {
+            let transition = self.transition(end, (instance, is_sole_voter), quarantine);
+            match transition.await {
                 Ok((next, request)) => (recovered, pending_reply) = (next, request),
                 Err(reason) => return reason,
             }
@@ -163,10 +159,8 @@ impl ControlSupervisor {
             let data_loss = reporter.check(local, &hello_replies);
             *local.wait_reason.lock() =
                 Some(data_loss.unwrap_or_else(|| wait_reason(local, &hello_replies)));
-            if let Some(best) = reported_generations(local, &hello_replies)
-                .into_iter()
-                .max()
-            {
+            let generations = reported_generations(local, &hello_replies);
+            if let Some(best) = generations.into_iter().max() {
                 if local.had_data_beyond(best.cluster_generation) {
                     continue;
                 }
@@ -193,10 +187,8 @@ impl ControlSupervisor {
         &self,
         quarantine: &[Quarantined],
     ) -> impl Future<Output = ()> + Send + 'static {
-        let (journal, change) = (
-            self.journal.clone(),
-            crate::store::quarantine_change(quarantine),
-        );
+        let journal = self.journal.clone();
+        let change = crate::store::quarantine_change(quarantine);
         async move {
             let written = match change {
                 Ok(change) => journal.write(vec![change]).await,
@@ -216,7 +208,7 @@ impl ControlSupervisor {
         (instance, is_sole_voter): (ControlInstance, bool),
         quarantine: Vec<Quarantined>,
     ) -> Result<(StoreContent<ControlGroup>, PendingReply), String> {
-        let cluster_generation = instance.cluster_generation;
+        let (local, current) = (&self.control.local, instance.cluster_generation);
         let (to, keeps_data) = match end {
             GenerationEnd::Failed(reason) => return Err(reason),
             GenerationEnd::ForceQuorum(request) => {
@@ -227,20 +219,19 @@ impl ControlSupervisor {
                 return Err(SUPERSEDED_INCARNATION_MESSAGE.to_owned());
             }
             GenerationEnd::Outdated(Outdated::Store) => {
-                let incarnation = self.control.local.incarnation;
                 tracing::error!(
                     store_of = instance.running.id.incarnation.0,
-                    life = incarnation.0,
+                    life = local.incarnation.0,
                     "{OUTDATED_STORE_MESSAGE}"
                 );
                 // Quarantine only a sole voter's data; the other members have everything else.
                 (
-                    cluster_generation,
+                    current,
                     is_sole_voter || instance.running.has_quorum_alone(),
                 )
             }
             GenerationEnd::Yield(to) => {
-                tracing::warn!(from = %cluster_generation, %to, "stepping down; data that only this node has is quarantined");
+                tracing::warn!(from = %current, %to, "stepping down; data that only this node has is quarantined");
                 (to, true)
             }
             // Entries may have arrived just before the shutdown; quarantine those too.
@@ -248,22 +239,20 @@ impl ControlSupervisor {
         };
         // Use a new member ID, because the old one may have voted in the target generation.
         let member = MemberId {
-            incarnation: self.control.local.incarnation,
+            incarnation: local.incarnation,
             ..instance.running.id
         };
         let held = self.shut_down_instance(instance).await?;
-        if to != cluster_generation {
-            self.control.local.roster.reset_version(to.generation);
+        if to != current {
+            local.roster.reset_version(to.generation);
         }
         let had_data = !held.is_empty();
-        let from = (keeps_data && had_data).then_some(cluster_generation);
+        let from = (keeps_data && had_data).then_some(current);
         let transition = held.step_down(member, from, to, quarantine);
         let recovered = self.write(transition).await?;
-        self.control
-            .local
-            .record_generation_change((cluster_generation, had_data), to);
+        local.record_generation_change((current, had_data), to);
         // Clear the mark only now that the outdated content is replaced.
-        self.control.local.clear_outdated_store();
+        local.clear_outdated_store();
         Ok((recovered, None))
     }
 
@@ -287,40 +276,32 @@ impl ControlSupervisor {
             None => held,
         };
         let forced_quorum = self.forced_quorum_record(&request, cluster_generation, &held);
-        match held.force_quorum(
-            member,
-            self.control.local.incarnation,
-            &forced_quorum,
-            quarantine,
-        ) {
-            Ok(Some(transition)) => {
-                let recovered = self.write(Ok(transition)).await?;
-                let founded = forced_quorum.cluster_generation;
-                self.control
-                    .local
-                    .record_generation_change((founded, true), founded);
-                // By forcing quorum, the operator has declared the local store current.
-                self.control.local.complete_rollback_check();
-                self.control.local.clear_outdated_store();
-                // Publish now, so that no subscriber mistakes the previous generation's state for the new one's.
-                let membership_version = recovered.membership_version();
-                let publisher = ControlStatePublisher {
-                    generation: membership_version.generation,
-                    ..self.publisher.clone()
-                };
-                publisher.publish(membership_version.index, &recovered.committed_state());
-                tracing::warn!(
-                    lineage = %forced_quorum.cluster_generation,
-                    reason = %forced_quorum.reason,
-                    by = forced_quorum.by,
-                    "quorum forced; this node is the sole voter"
-                );
-                Ok((recovered, Some(request.done)))
-            }
-            // Not expected: the request is rejected earlier if this node has no data.
-            Ok(None) => Err("no data to force quorum with".to_owned()),
-            Err(error) => Err(error.to_string()),
-        }
+        let local = &self.control.local;
+        let transition = held.force_quorum(member, local.incarnation, &forced_quorum, quarantine);
+        // `None` is not expected: the request is rejected earlier if this node has no data.
+        let transition = transition
+            .transpose()
+            .ok_or("no data to force quorum with")?;
+        let recovered = self.write(transition).await?;
+        let founded = forced_quorum.cluster_generation;
+        local.record_generation_change((founded, true), founded);
+        // By forcing quorum, the operator has declared the local store current.
+        local.complete_rollback_check();
+        local.clear_outdated_store();
+        // Publish now, so that no subscriber mistakes the previous generation's state for the new one's.
+        let version = recovered.membership_version();
+        let publisher = ControlStatePublisher {
+            generation: version.generation,
+            ..self.publisher.clone()
+        };
+        publisher.publish(version.index, &recovered.committed_state());
+        tracing::warn!(
+            lineage = %forced_quorum.cluster_generation,
+            reason = %forced_quorum.reason,
+            by = forced_quorum.by,
+            "quorum forced; this node is the sole voter"
+        );
+        Ok((recovered, Some(request.done)))
     }
 
     async fn shut_down_instance(

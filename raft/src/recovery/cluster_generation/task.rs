@@ -129,11 +129,8 @@ impl<'a> ClusterGenerationTask<'a> {
         let running = self.running.clone();
         let mut work = PendingWork::new();
         let (control, has_quarantine) = (&self.supervisor.control, !self.quarantine.is_empty());
-        let joining = join_or_bootstrap(
-            control,
-            self.running.clone(),
-            (self.is_bootstrap_node(), has_quarantine),
-        );
+        let flags = (self.is_bootstrap_node(), has_quarantine);
+        let joining = join_or_bootstrap(control, self.running.clone(), flags);
         work.push(Box::pin(async move {
             joining.await;
             Wakeup::Joined
@@ -155,7 +152,7 @@ impl<'a> ClusterGenerationTask<'a> {
                     (!is_obsolete).then_some(GenerationEnd::Outdated(what))
                 }
                 Some(request) = channels.force_quorum_requests.recv() => self.handle_force_quorum(request),
-                Some(asked) = channels.yield_requests.recv() => self.on_yield_request(asked, &work),
+                Some(incoming) = channels.yield_requests.recv() => self.on_yield_request(incoming, &work),
                 Some(wakeup) = work.next() => self.on_wakeup(wakeup, &work),
             };
             if let Some(end) = end {
@@ -213,11 +210,8 @@ impl<'a> ClusterGenerationTask<'a> {
     fn handle_force_quorum(&self, request: ForceQuorumRequest) -> Option<GenerationEnd> {
         let local = &self.supervisor.control.local;
         let timeout = local.timing.control.election_max * 2;
-        let health = self
-            .supervisor
-            .control
-            .slot
-            .health(local.clock.now(), timeout);
+        let slot = &self.supervisor.control.slot;
+        let health = slot.health(local.clock.now(), timeout);
         let refused = if local.is_witness() {
             ForceQuorumError::Witness
         } else if !self.has_data() {
@@ -234,7 +228,6 @@ impl<'a> ClusterGenerationTask<'a> {
         } else {
             return Some(GenerationEnd::ForceQuorum(request));
         };
-        // The requester may have stopped waiting.
         let _caller_gone = request.done.send(Err(refused));
         None
     }
@@ -248,17 +241,17 @@ impl<'a> ClusterGenerationTask<'a> {
 
     fn on_yield_request(
         &mut self,
-        asked: YieldRequest,
+        incoming: YieldRequest,
         work: &PendingWork<'a>,
     ) -> Option<GenerationEnd> {
-        self.pending_yield = Some((asked.request.request_id, asked.reply));
-        let end = self.handle_event(Event::RequestReceived(asked.request), work);
+        self.pending_yield = Some((incoming.request.request_id, incoming.reply));
+        let end = self.handle_event(Event::RequestReceived(incoming.request), work);
         self.pending_yield = None;
         end
     }
 
-    fn on_wakeup(&mut self, happened: Wakeup, work: &PendingWork<'a>) -> Option<GenerationEnd> {
-        match happened {
+    fn on_wakeup(&mut self, wakeup: Wakeup, work: &PendingWork<'a>) -> Option<GenerationEnd> {
+        match wakeup {
             Wakeup::Joined | Wakeup::RetryHandover => {
                 self.hand_over(work);
                 None
@@ -293,9 +286,9 @@ impl<'a> ClusterGenerationTask<'a> {
                 self.candidates_full = false;
                 self.quarantine.clear();
                 self.unreadable = unreadable;
-                let noting = self.supervisor.store_quarantine(&self.unreadable);
+                let stored = self.supervisor.store_quarantine(&self.unreadable);
                 work.push(Box::pin(async move {
-                    noting.await;
+                    stored.await;
                     std::future::pending().await
                 }));
                 None
@@ -303,11 +296,11 @@ impl<'a> ClusterGenerationTask<'a> {
             Wakeup::HandedOver(HandoverOutcome::CandidatesFull(left)) => {
                 self.candidates_full = true;
                 self.quarantine = left;
-                let noting = self.supervisor.store_quarantine(&self.quarantine);
-                let agreed = self.supervisor.publisher.states.subscribe();
+                let stored = self.supervisor.store_quarantine(&self.quarantine);
+                let states = self.supervisor.publisher.states.subscribe();
                 work.push(Box::pin(async move {
-                    noting.await;
-                    wait_for_candidate_space(agreed).await;
+                    stored.await;
+                    wait_for_candidate_space(states).await;
                     Wakeup::RetryHandover
                 }));
                 None
@@ -320,10 +313,8 @@ impl<'a> ClusterGenerationTask<'a> {
             return;
         }
         let (running, control) = (self.running.clone(), &self.supervisor.control);
-        let (quarantine, committed) = (
-            self.quarantine.clone(),
-            self.supervisor.publisher.states.subscribe(),
-        );
+        let quarantine = self.quarantine.clone();
+        let committed = self.supervisor.publisher.states.subscribe();
         work.push(Box::pin(async move {
             wait_until_caught_up(&running).await;
             let winner: Arc<ControlState> = committed.get();
@@ -358,10 +349,8 @@ impl<'a> ClusterGenerationTask<'a> {
         let applied = self.running.applied().unwrap_or_default();
         let at = |index| MembershipVersion { generation, index };
         let last = at(committed.max(applied));
-        let Some(reported) = roster
-            .seed_version_if_current()
-            .filter(|reported| *reported > last)
-        else {
+        let seed_version = roster.seed_version_if_current();
+        let Some(reported) = seed_version.filter(|reported| *reported > last) else {
             return;
         };
         tracing::warn!(

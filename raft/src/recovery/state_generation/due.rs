@@ -6,7 +6,6 @@ use proto::raft::HelloReply;
 use types::NodeId;
 
 use crate::peers::local::LocalState;
-use crate::plan::MemberKind;
 
 /// Marks a follower's reply as unhealthy if its leader reports itself unhealthy or is in `unhealthy_leaders`.
 ///
@@ -53,16 +52,10 @@ pub(super) fn is_new_generation_due(
         return unhealthy_for >= delay;
     }
     let view = local.roster.current();
-    let others: Vec<NodeId> = view
-        .members()
-        .iter()
-        .filter(|member| member.kind == MemberKind::Node && member.id != local.member.id)
-        .map(|member| member.id)
-        .collect();
-    let reply_of = |node: &NodeId| replies.iter().find(|reply| reply.node == u32::from(node.0));
-    let no_node_has_state = others
-        .iter()
-        .all(|node| reply_of(node).is_some_and(|reply| !reply.state_voter));
+    let mut others = view.nodes().filter(|node| node.id != local.member.id);
+    let reply_of = |node: NodeId| replies.iter().find(|reply| reply.node == u32::from(node.0));
+    let no_node_has_state =
+        others.all(|node| reply_of(node.id).is_some_and(|reply| !reply.state_voter));
     if no_node_has_state {
         // All nodes have just started. The one with the lowest ID goes first, and the others only after a delay.
         return view.bootstrap_node() == Some(local.member.id) || unhealthy_for >= delay;

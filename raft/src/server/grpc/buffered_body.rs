@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use http_body::{Body, Frame, SizeHint};
+use http_body::{Body, Frame};
 use tokio::time::Sleep;
 use tonic::Status;
 
@@ -42,7 +42,6 @@ impl<B> BufferedBody<B> {
         self
     }
 
-    /// Whether the deadline has passed.
     fn deadline_passed(&mut self, context: &mut Context<'_>) -> bool {
         let deadline = self.deadline.as_mut();
         deadline.is_some_and(|deadline| deadline.as_mut().poll(context).is_ready())
@@ -93,10 +92,6 @@ where
             && self.assembler.partial.is_empty()
             && self.trailers.is_none()
             && self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::default()
     }
 }
 

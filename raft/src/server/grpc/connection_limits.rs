@@ -31,7 +31,6 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The open connections, oldest first.
 #[derive(Debug, Default)]
 struct OpenConnections {
-    /// The ID of the next connection.
     next_id: u64,
     by_id: BTreeMap<u64, OpenConnection>,
 }
@@ -98,11 +97,7 @@ impl ConnectionLimiter {
     fn try_admit(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
         let members = (self.members)();
         let mut open = self.open.lock();
-        let own = open
-            .by_id
-            .values()
-            .filter(|connection| connection.from == from);
-        let own = own.count();
+        let own = open.by_id.values().filter(|it| it.from == from).count();
         let is_admitted = own < MAX_PER_ADDRESS
             && (members.contains(&from) || open.find_slot(&members, from, false));
         if !is_admitted {
@@ -156,20 +151,14 @@ impl OpenConnections {
         let alike = |connection: &OpenConnection| {
             connection.is_authenticated == is_authenticated && !members.contains(&connection.from)
         };
-        let alike = self
-            .by_id
-            .iter()
-            .filter(|(_, connection)| alike(connection));
-        let slots: Vec<_> = alike
-            .map(|(number, connection)| (*number, connection.from))
-            .collect();
-        if slots.len()
-            < if is_authenticated {
-                MAX_AUTHENTICATED_UNLISTED
-            } else {
-                MAX_UNAUTHENTICATED
-            }
-        {
+        let pool = self.by_id.iter().filter(|(_, it)| alike(it));
+        let slots: Vec<_> = pool.map(|(number, it)| (*number, it.from)).collect();
+        let limit = if is_authenticated {
+            MAX_AUTHENTICATED_UNLISTED
+        } else {
+            MAX_UNAUTHENTICATED
+        };
+        if slots.len() < limit {
             return true;
         }
         let own = network(from);
@@ -230,13 +219,10 @@ impl ConnectionPermit {
     pub(super) fn mark_authenticated(&self) -> bool {
         let members = (self.limiter.members)();
         let mut open = self.limiter.open.lock();
-        let Some((from, was_authenticated)) = open
-            .by_id
-            .get(&self.number)
-            .map(|connection| (connection.from, connection.is_authenticated))
-        else {
+        let Some(connection) = open.by_id.get(&self.number) else {
             return false;
         };
+        let (from, was_authenticated) = (connection.from, connection.is_authenticated);
         let may_stay =
             was_authenticated || members.contains(&from) || open.find_slot(&members, from, true);
         if let Some(connection) = open.by_id.get_mut(&self.number) {
@@ -264,7 +250,6 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// An accepted connection.
 pub(super) type Admitted = proto::AdmittedConnection<TcpStream, ConnectionPermit>;
 
 #[cfg(test)]

@@ -131,14 +131,9 @@ fn apply_client_limits(
 /// The other member with the IP `address`, if exactly one has it.
 fn only_member_at(local: &LocalState, address: IpAddr) -> Option<NodeId> {
     let view = local.roster.current();
-    let others = view
-        .members()
-        .iter()
-        .filter(|member| member.id != local.member.id);
-    let mut there = others.filter(|member| {
-        let mut addresses = member.addresses.iter();
-        addresses.any(|at| at.ip() == address)
-    });
+    let members = view.members().iter();
+    let others = members.filter(|member| member.id != local.member.id);
+    let mut there = others.filter(|member| member.addresses.iter().any(|at| at.ip() == address));
     let member = there.next()?;
     there.next().is_none().then_some(member.id)
 }

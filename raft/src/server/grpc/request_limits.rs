@@ -30,7 +30,6 @@ const JOIN_BODY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size limit of a request from a non-member.
 pub(super) const MAX_JOIN_BYTES: usize = 16 << 10;
 
-/// The class of a request's sender.
 enum Caller {
     /// The sender has a current member certificate, or the cluster does not use TLS.
     Member,
@@ -44,7 +43,6 @@ enum Caller {
 #[derive(Clone)]
 pub(super) struct RequestLimitLayer {
     pub(super) local: Arc<LocalState>,
-    /// Whether members authenticate with TLS certificates.
     pub(super) uses_tls: bool,
     /// The size limit of a message from a member.
     pub(super) max_message_bytes: usize,

@@ -54,31 +54,20 @@ impl GrpcService {
         request: &Request<T>,
         sender: Member,
     ) -> Result<AuthenticatedSender, Status> {
-        let Some(tls) = &self.tls else {
-            return Ok(AuthenticatedSender {
-                sender,
-                presented: None,
-            });
-        };
-        let presented = tls
-            .check_member(&self.server.local, &sender, &client_chain(request))
-            .map_err(to_status)?;
-        Ok(AuthenticatedSender {
-            sender,
-            presented: Some(presented),
-        })
+        let check =
+            |tls: &Tls| tls.check_member(&self.server.local, &sender, &client_chain(request));
+        let presented = self.tls.as_ref().map(check).transpose();
+        let presented = presented.map_err(to_status)?;
+        Ok(AuthenticatedSender { sender, presented })
     }
 
     /// Checks that the certificate with which a stream was opened is still in the member list.
     fn recheck(&self, checked: &AuthenticatedSender) -> Result<(), RpcFailure> {
-        match checked.presented {
-            Some(presented) => check_listed_certificate(
-                &self.server.local.roster.current(),
-                &checked.sender,
-                presented,
-            ),
-            None => Ok(()),
-        }
+        let Some(presented) = checked.presented else {
+            return Ok(());
+        };
+        let view = self.server.local.roster.current();
+        check_listed_certificate(&view, &checked.sender, presented)
     }
 
     async fn open_append(
@@ -101,8 +90,8 @@ impl GrpcService {
         if self.tls.is_none() {
             return Ok(());
         }
-        let source = u8::try_from(request.get_ref().source).unwrap_or_default();
-        let member = self.member(NodeId(source))?;
+
+        let member = self.member(request.get_ref().source)?;
         self.check_member(request, member).map(drop)
     }
 
@@ -111,14 +100,12 @@ impl GrpcService {
         self.tls.as_ref()?;
         let source = NodeId(u8::try_from(request.get_ref().source).ok()?);
         let fingerprint = identify(&self.server.local, &client_chain(request))?.fingerprint;
-        self.server
-            .local
-            .roster
-            .current()
-            .removal_of(source, fingerprint)
+        let view = self.server.local.roster.current();
+        view.removal_of(source, fingerprint)
     }
 
-    fn member(&self, node: NodeId) -> Result<Member, Status> {
+    fn member(&self, source: u32) -> Result<Member, Status> {
+        let node = NodeId(u8::try_from(source).unwrap_or_default());
         let known = self.server.local.roster.current().get(node).cloned();
         known.ok_or_else(|| {
             Status::unauthenticated(format!("node {node} is not a member of this cluster"))
@@ -176,8 +163,8 @@ impl Peering for GrpcService {
     }
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
-        if let Some(how) = self.removal_of_sender(&request) {
-            return Ok(Response::new(self.server.removal_reply(how)));
+        if let Some(removal) = self.removal_of_sender(&request) {
+            return Ok(Response::new(self.server.removal_reply(removal)));
         }
         self.check_hello(&request)?;
         let reply = self.server.hello(request.get_ref());
@@ -189,9 +176,8 @@ impl Peering for GrpcService {
         request: Request<ConsultRequest>,
     ) -> Result<Response<ConsultReply>, Status> {
         let local = &self.server.local;
-        let source = u8::try_from(request.get_ref().source).unwrap_or_default();
         let AuthenticatedSender { sender, .. } =
-            self.check_member(&request, self.member(NodeId(source))?)?;
+            self.check_member(&request, self.member(request.get_ref().source)?)?;
         // Peer RPCs have an operator's rights, and a witness's certificate may be easy to steal.
         let is_other_node = sender.kind == MemberKind::Node && sender.id != local.member.id;
         if !is_other_node || request.get_ref().cluster_id != local.cluster_id {
@@ -220,8 +206,7 @@ impl Admission for GrpcService {
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let issuer = self.issuer()?;
-        let source = u8::try_from(request.get_ref().source).unwrap_or_default();
-        let member = self.member(NodeId(source))?;
+        let member = self.member(request.get_ref().source)?;
         let AuthenticatedSender { sender, presented } = self.check_member(&request, member)?;
         let reply = issuer.renew((sender.id, presented), request.into_inner());
         let reply = reply.await;

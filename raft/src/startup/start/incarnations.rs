@@ -42,10 +42,8 @@ pub(super) async fn determine_incarnations(
     let recorded = last_incarnation(&plan.data_dir).map_err(unusable)?;
     let used = last_incarnation(&control_store(plan)).map_err(unusable)?;
     let timeout = recorded.map_or(FIRST_START_QUERY_TIMEOUT, |_| QUERY_TIMEOUT);
-    let peers: Peers = Arc::new(GrpcTransport::new(
-        provisional,
-        secured.map(|secured| &secured.tls),
-    ));
+    let tls = secured.map(|secured| &secured.tls);
+    let peers: Peers = Arc::new(GrpcTransport::new(provisional, tls));
     let reported = query_incarnations(provisional, &peers, timeout).await;
     let now = provisional.clock.unix_millis() / 1_000;
     let skip = rand::random();
@@ -66,10 +64,8 @@ pub(super) fn suspected_rollback(
     local: &LocalState,
 ) -> std::io::Result<Option<SuspectedRollback>> {
     let store = control_store(plan);
-    let Some(before) = local
-        .store_incarnation
-        .filter(|_| local.started_isolated && plan.members.len() > 2)
-    else {
+    let is_unverified = local.started_isolated && plan.members.len() > 2;
+    let Some(before) = local.store_incarnation.filter(|_| is_unverified) else {
         return Ok(None);
     };
     let since = local.incarnation;
@@ -79,7 +75,7 @@ pub(super) fn suspected_rollback(
 
 /// Deletes the suspected-rollback file once the store is confirmed as current or has been replaced.
 pub(super) async fn clear_rollback_marker(local: Arc<LocalState>, store: PathBuf) {
-    local.settled().await;
+    local.wait_for_rollback_check().await;
     local.wait_until_store_is_current().await;
     if let Err(error) = SuspectedRollback::clear(&store) {
         tracing::warn!(%error, "cannot record that the store is current; it will be verified again at the next start");

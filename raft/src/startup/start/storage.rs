@@ -74,13 +74,10 @@ impl Storage {
         };
         ensure_startup_space(&self.data_dir)?;
         probe(path)?;
-        local
-            .suspected_rollback
-            .map_or_else(
-                || SuspectedRollback::clear(path),
-                |suspected| suspected.save(path),
-            )
-            .map_err(unusable)?;
+        match local.suspected_rollback {
+            Some(suspected) => suspected.save(path).map_err(unusable)?,
+            None => SuspectedRollback::clear(path).map_err(unusable)?,
+        }
         let (mut store, mut recovered) =
             open_or_replace(path, self.kind, incarnation, !self.is_restorable)?;
         // Once the store records this incarnation, the next start could no longer detect that it was outdated.

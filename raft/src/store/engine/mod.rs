@@ -64,7 +64,6 @@ pub(super) trait Engine: Debug + Send {
     fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError>;
     /// Syncs all applied changes to disk.
     fn sync(&mut self) -> Result<(), EngineError>;
-    /// The value stored under `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
     /// All records, in ascending key order.
     fn scan(&self) -> Result<Vec<Record>, EngineError>;

@@ -46,14 +46,11 @@ impl RedbEngine {
         {
             let mut table = transaction.open_table(TABLE).map_err(from_redb)?;
             for RawChange { key, value } in changes {
-                match value {
-                    Some(value) => drop(
-                        table
-                            .insert(key.as_slice(), value.as_slice())
-                            .map_err(from_redb)?,
-                    ),
-                    None => drop(table.remove(key.as_slice()).map_err(from_redb)?),
-                }
+                let replaced = match value {
+                    Some(value) => table.insert(key.as_slice(), value.as_slice()),
+                    None => table.remove(key.as_slice()),
+                };
+                drop(replaced.map_err(from_redb)?);
             }
         }
         transaction.commit().map_err(from_redb)

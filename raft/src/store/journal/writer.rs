@@ -79,7 +79,6 @@ pub(super) struct Writer<S> {
     compacted_at: Instant,
     /// Whether anything was written since the last tick.
     busy: bool,
-    /// Whether there are writes that have not been synced yet.
     unsynced: bool,
 }
 
@@ -142,14 +141,11 @@ impl<S: KvStore> Writer<S> {
             jobs.push(next.0);
         }
         self.set_writing_since(Some(self.clock.now()));
-        let outcome = match &self.broken {
-            Some(text) => Err(text.clone()),
-            None => self.write_jobs(&mut jobs).await.map_err(|error| {
-                let text = describe(&error);
-                tracing::error!(error = %text, "the store failed and accepts no more writes");
-                self.broken = Some(text.clone());
-                text
-            }),
+        let outcome = if let Some(text) = &self.broken {
+            Err(text.clone())
+        } else {
+            let written = self.write_jobs(&mut jobs).await;
+            written.map_err(|error| self.mark_broken(&error))
         };
         self.set_writing_since(None);
         for job in jobs {
@@ -177,10 +173,16 @@ impl<S: KvStore> Writer<S> {
         self.set_writing_since(None);
         if let Err(error) = synced {
             // The disk's content is unknown after a failed sync.
-            let text = describe(&error);
-            tracing::error!(error = %text, "the store failed and accepts no more writes");
-            self.broken = Some(text);
+            self.mark_broken(&error);
         }
+    }
+
+    /// Refuses all later writes because of `error`, and returns its description.
+    fn mark_broken(&mut self, error: &StoreError) -> String {
+        let text = describe(error);
+        tracing::error!(error = %text, "the store failed and accepts no more writes");
+        self.broken = Some(text.clone());
+        text
     }
 
     async fn write_jobs(&mut self, jobs: &mut [WriteJob]) -> Result<(), StoreError> {
@@ -328,14 +330,10 @@ impl<S: KvStore> Writer<S> {
 
     /// Publishes that `error` has blocked all writes from `since` on.
     fn publish_blocked(&mut self, since: Instant, error: &StoreError) {
-        let needed_bytes = match error {
-            StoreError::NoSpace { needed_bytes, .. } => *needed_bytes,
-            StoreError::Damaged { .. }
-            | StoreError::Unwritable { .. }
-            | StoreError::Unsupported(_)
-            | StoreError::OtherKind { .. }
-            | StoreError::InUse { .. }
-            | StoreError::Io { .. } => 0,
+        let needed_bytes = if let StoreError::NoSpace { needed_bytes, .. } = error {
+            *needed_bytes
+        } else {
+            0
         };
         let blocked = BlockedWrite {
             since,

@@ -1,12 +1,10 @@
 //! Reads the whole durable store at startup and rejects inconsistent content.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use openraft::entry::RaftEntry;
 use raft_state::{ClusterGeneration, Incarnation};
 
-use super::unshared::UnreplicatedCommits;
 use super::{Log, Quarantined, StoredSnapshot};
 use crate::error::{StoreError, UnsupportedFormat};
 use crate::group::{Group, LogId};
@@ -45,11 +43,10 @@ impl<G: Group> StoreContent<G> {
             })
             .transpose()?;
         let mut log = Log {
-            entries: BTreeMap::new(),
             purged: read::<layout::LogId>(store, Key::Purged)?.map(Into::into),
             committed: read::<layout::LogId>(store, Key::Committed)?.map(Into::into),
             vote: read::<layout::Vote>(store, Key::Vote)?.map(Into::into),
-            unreplicated: UnreplicatedCommits::default(),
+            ..Log::<G>::default()
         };
         let first_index = log.purged.as_ref().map_or(0, |purged| purged.index() + 1);
         let mut next = first_index;

@@ -16,7 +16,7 @@ use types::{MembershipVersion, NodeId, Revision};
 
 use super::{
     Change, Key, Log, LogId, LogStore, SnapshotMeta, StoreContent, StoredSnapshot,
-    UnreplicatedCommits, delete, encode, encode_snapshot,
+    UnreplicatedCommits, delete, encode, encode_snapshot, last_covered,
 };
 use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId, Membership, StoredMembership, Vote};
@@ -91,19 +91,13 @@ impl StoreContent<ControlGroup> {
             return false;
         };
         let local_id = MemberId { node, incarnation }.to_u64();
-        let of_snapshot = self
-            .snapshot
-            .as_ref()
-            .map(|(meta, _)| &meta.last_membership);
-        let mut of_log = self
-            .log
-            .entries
-            .values()
-            .filter_map(|entry| match &entry.payload {
-                EntryPayload::Membership(membership) => Some(membership),
-                EntryPayload::Blank | EntryPayload::Normal(_) => None,
-            });
-        let of_snapshot = of_snapshot.map(openraft::StoredMembership::membership);
+        let snapshot = self.snapshot.as_ref();
+        let of_snapshot = snapshot.map(|(meta, _)| meta.last_membership.membership());
+        let entries = self.log.entries.values();
+        let mut of_log = entries.filter_map(|entry| match &entry.payload {
+            EntryPayload::Membership(membership) => Some(membership),
+            EntryPayload::Blank | EntryPayload::Normal(_) => None,
+        });
         let newest = of_log.next_back().or(of_snapshot);
         newest.is_some_and(|membership| membership.voter_ids().eq([local_id]))
     }
@@ -137,20 +131,14 @@ impl StoreContent<ControlGroup> {
 
     /// The last log index in the store, committed or not, including the snapshot.
     pub(crate) fn last_index(&self) -> Option<u64> {
-        let covered = self
-            .snapshot
-            .as_ref()
-            .and_then(|(meta, _)| meta.last_log_id);
+        let covered = last_covered::<ControlGroup>(self.snapshot.as_ref());
         let last = self.log.entries.keys().next_back().copied();
         last.max(covered.max(self.log.purged).map(|last| last.index()))
     }
 
     /// The cluster generation and log index of the committed state. Quarantined state gets the lowest version.
     pub(crate) fn membership_version(&self) -> MembershipVersion {
-        let covered = self
-            .snapshot
-            .as_ref()
-            .and_then(|(meta, _)| meta.last_log_id);
+        let covered = last_covered::<ControlGroup>(self.snapshot.as_ref());
         let last = covered.max(self.log.committed);
         match (self.cluster_generation, last) {
             (Some(cluster_generation), Some(last)) => MembershipVersion {
@@ -254,8 +242,7 @@ impl StoppedInstanceData {
         if self.replaced.is_some() {
             let state = self.state();
             let last_forced = state.forced_quorums().iter().next_back();
-            return last_forced
-                .map_or_else(Revision::default, |forced_quorum| forced_quorum.revision);
+            return last_forced.map_or_else(Revision::default, |last| last.revision);
         }
         let upto = self.log.committed.map(|committed| committed.index());
         state_upto(self.snapshot.as_ref(), &self.log, upto).revision()
@@ -268,10 +255,7 @@ impl StoppedInstanceData {
 
     /// The last entry, in the log or in the snapshot.
     fn last(&self) -> Option<LogId<ControlGroup>> {
-        let covered = self
-            .snapshot
-            .as_ref()
-            .and_then(|(meta, _)| meta.last_log_id);
+        let covered = last_covered::<ControlGroup>(self.snapshot.as_ref());
         self.log.last().max(covered)
     }
 
@@ -292,9 +276,7 @@ impl StoppedInstanceData {
         state.apply(&ControlCommand::RecordForcedQuorum(forced_quorum.clone()));
         // Start a new state generation. The other node may force quorum too, and neither may rejoin the old one, whose
         // log they would have lost.
-        let generation = state
-            .state_generation()
-            .map_or(0, |cluster_generation| cluster_generation.generation);
+        let generation = state.state_generation().map_or(0, |it| it.generation);
         state.apply(&ControlCommand::FormState {
             generation: generation.saturating_add(1),
             bootstrap_node: member.node,
@@ -313,15 +295,11 @@ impl StoppedInstanceData {
             changes.extend(log.unreplicated.changes()?);
             changes.push(quarantine_change(&quarantine)?);
         }
+        let cluster_generation = encode(&forced_quorum.cluster_generation)?;
+        let snapshot = encode_snapshot::<ControlGroup>(&meta, &state)?;
         changes.extend([
-            Change::Put(
-                Key::ClusterGeneration,
-                encode(&forced_quorum.cluster_generation)?,
-            ),
-            Change::Put(
-                Key::Snapshot,
-                encode_snapshot::<ControlGroup>(&meta, &state)?,
-            ),
+            Change::Put(Key::ClusterGeneration, cluster_generation),
+            Change::Put(Key::Snapshot, snapshot),
             Change::Put(Key::Purged, encode_log_id(last)?),
             Change::Delete(Key::Committed),
         ]);
@@ -349,7 +327,7 @@ impl StoppedInstanceData {
         to: ClusterGeneration,
         mut quarantine: Vec<Quarantined>,
     ) -> io::Result<Transition> {
-        let mut changes = self.delete_all_entries();
+        let mut changes: Vec<_> = self.log.indexes().map(delete).collect();
         if let Some(cluster_generation) = from {
             let state = self.state();
             quarantine.push(Quarantined {
@@ -372,10 +350,6 @@ impl StoppedInstanceData {
             quarantine,
         };
         Ok((changes, recovered))
-    }
-
-    fn delete_all_entries(&self) -> Vec<Change> {
-        self.log.indexes().map(delete).collect()
     }
 }
 

@@ -16,7 +16,7 @@ use raft_state::{ConfigRecord, ControlCommand};
 use types::Revision;
 
 use super::{Change, Key, Log, delete, encode_entry};
-use crate::group::{ControlGroup, Entry, Group, LogId};
+use crate::group::{ControlGroup, Entry, Group, LogId, command_of};
 
 /// The minimum size that a configuration commit counts as. This bounds their number, because an operator must review
 /// each one.
@@ -24,27 +24,15 @@ const MIN_COMMIT_BYTES: usize = 16 << 10;
 
 /// The bytes that `entry` counts towards the limit; 0 unless it commits a configuration.
 fn weight<G: Group>(entry: &Entry<G>) -> usize {
-    let text = match &entry.payload {
-        EntryPayload::Normal(command) => G::config_size(command),
-        EntryPayload::Blank | EntryPayload::Membership(_) => None,
-    };
+    let text = command_of::<G>(entry).and_then(G::config_size);
     text.map_or(0, |bytes| bytes.max(MIN_COMMIT_BYTES))
 }
 
 /// The purged configuration entries that no other node is known to have, by index, and the first such log index.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct UnreplicatedCommits<G: Group> {
     entries: BTreeMap<u64, Entry<G>>,
     first_index: u64,
-}
-
-impl<G: Group> Default for UnreplicatedCommits<G> {
-    fn default() -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            first_index: 0,
-        }
-    }
 }
 
 impl<G: Group> UnreplicatedCommits<G> {
@@ -100,10 +88,8 @@ impl UnreplicatedCommits<ControlGroup> {
     pub(super) fn changes(&self) -> io::Result<Vec<Change>> {
         let entries = self.entries.iter();
         let put = |(index, entry): (&u64, _)| {
-            Ok(Change::Put(
-                Key::Entry(*index),
-                encode_entry::<ControlGroup>(entry)?,
-            ))
+            let value = encode_entry::<ControlGroup>(entry)?;
+            Ok(Change::Put(Key::Entry(*index), value))
         };
         entries.map(put).collect()
     }
@@ -112,15 +98,9 @@ impl UnreplicatedCommits<ControlGroup> {
 impl<G: Group> Log<G> {
     /// All commands, oldest first: those of the retained purged entries, then those of the log.
     pub(super) fn commands(&self) -> impl Iterator<Item = &G::Command> {
-        let entries = self
-            .unreplicated
-            .entries
-            .values()
-            .chain(self.entries.values());
-        entries.filter_map(|entry| match &entry.payload {
-            EntryPayload::Normal(command) => Some(command),
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
-        })
+        let retained = self.unreplicated.entries.values();
+        let entries = retained.chain(self.entries.values());
+        entries.filter_map(command_of::<G>)
     }
 
     /// The indexes of all stored entries: the retained purged ones, then those of the log.

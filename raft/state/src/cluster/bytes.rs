@@ -1,8 +1,8 @@
 //! Encoding primitives: integers, addresses and strings.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
-/// Appends `varint` as an LEB128 varint: seven bits per byte, lowest first, with the high bit as continuation flag.
+/// Appends `number` as an LEB128 varint: seven bits per byte, lowest first, with the high bit as continuation flag.
 pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     loop {
         let low = u8::try_from(number & 0x7f).unwrap_or_default();
@@ -84,11 +84,9 @@ impl<'a> Reader<'a> {
 
     pub(super) fn address(&mut self, is_v6: bool) -> Option<IpAddr> {
         if is_v6 {
-            self.array()
-                .map(|octets: [u8; 16]| Ipv6Addr::from(octets).into())
+            self.array::<16>().map(IpAddr::from)
         } else {
-            self.array()
-                .map(|octets: [u8; 4]| Ipv4Addr::from(octets).into())
+            self.array::<4>().map(IpAddr::from)
         }
     }
 

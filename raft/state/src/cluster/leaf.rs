@@ -138,7 +138,6 @@ impl Leaf {
         true
     }
 
-    /// Removes the change of session `id`, if there is one.
     pub(super) fn remove(&mut self, id: SessionId) {
         if let Ok(at) = self.find(id) {
             self.garbage += usize::from(self.slots.remove(at).len);
@@ -166,14 +165,12 @@ impl Leaf {
         }
     }
 
-    /// Compacts the byte buffer if at least half of it is garbage.
     fn compact_if_needed(&mut self) {
         if self.garbage >= MIN_COMPACTION_BYTES.max(self.bytes.len() / 2) {
             self.compact();
         }
     }
 
-    /// Rewrites the byte buffer without its garbage.
     fn compact(&mut self) {
         let size = self.slots.iter().map(|slot| usize::from(slot.len)).sum();
         let mut gathered = Vec::with_capacity(size);

@@ -94,7 +94,6 @@ impl PackedChanges {
         self.len
     }
 
-    /// The encoded size of all changes, in bytes.
     pub(super) const fn bytes_len(&self) -> usize {
         self.bytes.len()
     }

@@ -24,8 +24,7 @@ use types::{
     SessionRecord, TcpState,
 };
 
-use super::bytes::Reader;
-use super::bytes::{put_address, put_text, put_varint};
+use super::bytes::{Reader, put_address, put_text, put_varint};
 use super::names::NameInterner;
 
 const ENDED: u8 = 0;
@@ -114,9 +113,7 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
 }
 
 fn flags(record: &SessionRecord) -> u16 {
-    let SessionRecord {
-        forward, reverse, ..
-    } = record;
+    let (forward, reverse) = (&record.forward, &record.reverse);
     let (forward_hop, reverse_hop) = (record.forward_hop, record.reverse_hop);
     [
         (FORWARD_SRC_V6, forward.src.ip.is_ipv6()),
@@ -189,19 +186,14 @@ fn read_live(
     let flags = Flags(u16::from_le_bytes(reader.array()?));
     let owner = NodeId(reader.byte()?);
     let protocol = Protocol(reader.byte()?);
-    let back = if flags.has(SAME_PROTOCOL) {
-        protocol
-    } else {
-        Protocol(reader.byte()?)
-    };
+    let reverse_protocol =
+        flags.or_read(SAME_PROTOCOL, protocol, || reader.byte().map(Protocol))?;
     let tcp = flags.optional(HAS_TCP_STATE, || decode_tcp_state(reader.byte()?))?;
     let ingress = read_interface_id(reader)?;
-    let forward_leaves = read_interface_id(reader)?;
-    let reverse_leaves = if flags.has(REVERSE_EGRESS_IS_INGRESS) {
-        ingress
-    } else {
-        read_interface_id(reader)?
-    };
+    let forward_egress = read_interface_id(reader)?;
+    let reverse_egress = flags.or_read(REVERSE_EGRESS_IS_INGRESS, ingress, || {
+        read_interface_id(reader)
+    })?;
     let [src, dst, reverse_src, reverse_dst] = endpoints(reader, flags)?;
     let [forward_neighbor, reverse_neighbor] = neighbors(reader, flags, [dst.ip, src.ip])?;
     Some(SessionRecord {
@@ -213,15 +205,15 @@ fn read_live(
         reverse: FlowKey {
             src: reverse_src,
             dst: reverse_dst,
-            protocol: back,
+            protocol: reverse_protocol,
         },
         ingress,
         forward_hop: Hop {
-            interface: forward_leaves,
+            interface: forward_egress,
             neighbor: forward_neighbor,
         },
         reverse_hop: Hop {
-            interface: reverse_leaves,
+            interface: reverse_egress,
             neighbor: reverse_neighbor,
         },
         tcp,
@@ -243,6 +235,15 @@ impl Flags {
         self.0 & flag != 0
     }
 
+    /// Returns `derived` if `flag` marks a field as omitted, and otherwise calls `read`.
+    fn or_read<T>(self, flag: u16, derived: T, read: impl FnOnce() -> Option<T>) -> Option<T> {
+        if self.has(flag) {
+            Some(derived)
+        } else {
+            read()
+        }
+    }
+
     /// Calls `read` if `flag` is set. Returns `Some(None)` if the flag is clear, and `None` if reading fails.
     #[expect(
         clippy::option_option,
@@ -259,34 +260,19 @@ impl Flags {
 
 /// Reads the source and destination of the forward flow key, then those of the reverse key.
 fn endpoints(reader: &mut Reader<'_>, flags: Flags) -> Option<[Endpoint; 4]> {
-    let src = endpoint(reader, flags.has(FORWARD_SRC_V6))?;
-    let dst = endpoint(reader, flags.has(FORWARD_DST_V6))?;
-    let reverse_src = if flags.has(REVERSE_SRC_IS_DST) {
-        dst
-    } else {
-        endpoint(reader, flags.has(REVERSE_SRC_V6))?
-    };
-    let reverse_dst = if flags.has(REVERSE_DST_IS_SRC) {
-        src
-    } else {
-        endpoint(reader, flags.has(REVERSE_DST_V6))?
-    };
+    let mut read = |family| endpoint(reader, flags.has(family));
+    let (src, dst) = (read(FORWARD_SRC_V6)?, read(FORWARD_DST_V6)?);
+    let reverse_src = flags.or_read(REVERSE_SRC_IS_DST, dst, || read(REVERSE_SRC_V6))?;
+    let reverse_dst = flags.or_read(REVERSE_DST_IS_SRC, src, || read(REVERSE_DST_V6))?;
     Some([src, dst, reverse_src, reverse_dst])
 }
 
 /// Reads the forward and reverse next-hop addresses. An omitted one equals the corresponding address in `ends`.
 fn neighbors(reader: &mut Reader<'_>, flags: Flags, ends: [IpAddr; 2]) -> Option<[IpAddr; 2]> {
-    let [forward, reverse] = ends;
-    let forward = if flags.has(FORWARD_HOP_IS_DST) {
-        forward
-    } else {
-        reader.address(flags.has(FORWARD_HOP_V6))?
-    };
-    let reverse = if flags.has(REVERSE_HOP_IS_SRC) {
-        reverse
-    } else {
-        reader.address(flags.has(REVERSE_HOP_V6))?
-    };
+    let [dst, src] = ends;
+    let mut read = |family| reader.address(flags.has(family));
+    let forward = flags.or_read(FORWARD_HOP_IS_DST, dst, || read(FORWARD_HOP_V6))?;
+    let reverse = flags.or_read(REVERSE_HOP_IS_SRC, src, || read(REVERSE_HOP_V6))?;
     Some([forward, reverse])
 }
 

@@ -22,7 +22,6 @@ const SPARSE_LEAF_CHANGES: usize = leaf::MAX_LEAF_CHANGES / 4;
 /// The key of the first leaf, so that it covers every ID below the second leaf.
 const LOWEST_ID: SessionId = SessionId(0);
 
-/// One shard of the replicated session table, with its live sessions and tombstones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
     /// The leaves, keyed by the lowest session ID that each covers.
@@ -39,7 +38,6 @@ impl Shard {
         self.leaf_of(id)?.get(id)
     }
 
-    /// The leaf whose ID range covers `id`.
     pub(super) fn leaf_of(&self, id: SessionId) -> Option<&Leaf> {
         let (_, leaf) = self.leaves.range(..=id).next_back()?;
         Some(leaf)
@@ -97,16 +95,13 @@ impl Shard {
 
     /// Whether the tombstone of `id` is among the newest, which other nodes may not have received.
     pub(super) fn has_recent_tombstone(&self, id: SessionId) -> bool {
-        self.tombstones
-            .iter()
-            .rev()
-            .take(REPUBLISHED_TOMBSTONES)
-            .any(|tombstones| *tombstones == id)
+        let mut recent = self.tombstones.iter().rev().take(REPUBLISHED_TOMBSTONES);
+        recent.any(|it| *it == id)
     }
 
     /// Unregisters the tombstone of `id`, because a newer change made the session live again.
     pub(super) fn remove_tombstone(&mut self, id: SessionId) {
-        self.tombstones.retain(|tombstones| *tombstones != id);
+        self.tombstones.retain(|it| *it != id);
     }
 
     fn remove(&mut self, id: SessionId) {

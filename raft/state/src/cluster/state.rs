@@ -48,11 +48,7 @@ impl ClusterState {
 
     fn apply_batch(&mut self, batch: &Batch) -> StateOutcome {
         let batch_id = (batch.incarnation, batch.sequence);
-        if self
-            .proposers
-            .get(&batch.proposer)
-            .is_some_and(|last| *last >= batch_id)
-        {
+        if self.last_batch(batch.proposer) >= Some(batch_id) {
             return StateOutcome::Duplicate;
         }
         self.proposers.insert(batch.proposer, batch_id);
@@ -192,12 +188,15 @@ impl ClusterState {
     /// Recomputes the checksums and returns whether they match the incremental ones. A mismatch, as after memory
     /// corruption, is permanent. Reads every session.
     pub fn checksums_match(&self) -> bool {
-        let neighbors = self.neighbors.iter();
-        let neighbors = neighbors.fold(Checksum::default(), |mut sum, (key, mac)| {
-            sum += Checksum::of(&(key, mac));
-            sum
-        });
-        neighbors == self.neighbor_sum && self.sessions.checksums_match()
+        self.sum_neighbors() == self.neighbor_sum && self.sessions.checksums_match()
+    }
+
+    fn sum_neighbors(&self) -> Checksum {
+        let mut sum = Checksum::default();
+        for entry in &self.neighbors {
+            sum += Checksum::of(&entry);
+        }
+        sum
     }
 
     /// The checksum of all sessions, neighbours and routes, updated with every change. It is equal on nodes with equal
@@ -215,9 +214,7 @@ impl Versioned for ClusterState {
     const VERSION: u8 = 3;
 
     fn finish_decoding(mut self) -> Result<Self, SnapshotError> {
-        for (key, mac) in &self.neighbors {
-            self.neighbor_sum += Checksum::of(&(key, mac));
-        }
+        self.neighbor_sum = self.sum_neighbors();
         Ok(self)
     }
 }

@@ -19,7 +19,6 @@ use super::packed::{PackedChange, PackedChanges};
 use super::shard::Shard;
 use crate::checksum::Checksum;
 
-/// Number of changes that are prefetched together.
 pub(super) const PREFETCH_BATCH: usize = 16;
 
 /// The replicated session table: live sessions and tombstones, divided into shards.
@@ -90,9 +89,9 @@ impl ReplicatedSessions {
     /// Doing each lookup step for all of them together overlaps their cache misses.
     pub(super) fn prefetch<'c>(&self, changes: impl Iterator<Item = PackedChange<'c>>) {
         let mut leaves = [None; PREFETCH_BATCH];
-        for (place, PackedChange { id, .. }) in leaves.iter_mut().zip(changes) {
+        for (slot, PackedChange { id, .. }) in leaves.iter_mut().zip(changes) {
             let shard = self.shards.get(id.shard());
-            *place = shard.and_then(|it| Some((it.leaf_of(id)?, id)));
+            *slot = shard.and_then(|it| Some((it.leaf_of(id)?, id)));
         }
         let known = leaves.map(|it| it.and_then(|(leaf, id)| leaf.get(id)));
         for PackedChange { body, .. } in known.into_iter().flatten() {
@@ -120,7 +119,6 @@ impl ReplicatedSessions {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
-    /// Whether the tombstone of `id` is among the newest, which other nodes may not have received.
     pub(super) fn has_recent_tombstone(&self, id: SessionId) -> bool {
         let shard = self.shards.get(id.shard());
         shard.is_some_and(|shard| shard.has_recent_tombstone(id))
@@ -131,7 +129,6 @@ impl ReplicatedSessions {
         Some(self.latest_change(id)?.rank())
     }
 
-    /// The (epoch, version) of session `id`, if it is live.
     pub(super) fn live_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
         self.latest_change(id)
             .filter(PackedChange::is_live)
@@ -159,24 +156,19 @@ impl ReplicatedSessions {
         (sum, total) == (self.sum, self.total)
     }
 
-    /// The per-shard digests of the live sessions.
     pub(super) fn digest(&self) -> Digest {
         Digest::from_shards(self.shards.iter().map(|shard| shard.digest))
     }
 
-    /// The digests of all shards combined into one.
     pub(super) const fn total_digest(&self) -> ShardDigest {
         self.total
     }
 
-    /// The ID and (epoch, version) of each live session in the given shards.
     pub(super) fn ranks_in(
         &self,
         shards: impl IntoIterator<Item = usize>,
     ) -> impl Iterator<Item = (SessionId, (Epoch, u32))> {
-        let chosen = shards
-            .into_iter()
-            .filter_map(|place| self.shards.get(place));
+        let chosen = shards.into_iter().filter_map(|it| self.shards.get(it));
         chosen
             .flat_map(|shard| shard.iter())
             .filter(PackedChange::is_live)
@@ -189,7 +181,7 @@ impl ReplicatedSessions {
             return None;
         }
         let mut table = Self::default();
-        for (number, (place, (stored, ended))) in (0..).zip(table.shards.iter_mut().zip(shards)) {
+        for (number, (slot, (stored, ended))) in (0..).zip(table.shards.iter_mut().zip(shards)) {
             for change in stored.iter() {
                 if change.id().shard() != number {
                     return None;
@@ -202,7 +194,7 @@ impl ReplicatedSessions {
             if !stored.is_empty() || !ended.is_empty() {
                 let shard = Shard::from_snapshot(&stored, ended)?;
                 table.total.join(shard.digest);
-                *place = Arc::new(shard);
+                *slot = Arc::new(shard);
             }
         }
         // Reject duplicate session IDs, which the loop above counted twice.

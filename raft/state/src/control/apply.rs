@@ -8,8 +8,6 @@ use super::candidate::{Candidate, StoreResult};
 use super::cluster_generation::ClusterGeneration;
 use super::command::{ControlCommand, ControlOutcome};
 use super::commit_annotation::{CommitAnnotation, ConfirmationState};
-use super::convergence::Convergence;
-use super::failover_impact::FailoverImpact;
 use super::forced_quorum::ForcedQuorum;
 use super::role_change::RoleChange;
 use super::state::{ConfigRecord, ControlState, Role, StateGeneration};
@@ -78,10 +76,14 @@ impl ControlState {
                 self.drills.change(|kept| kept.record(report));
                 ControlOutcome::DrillRecorded
             }
-            ControlCommand::RecordFailoverImpact(aftermath) => {
-                self.record_failover_impact(aftermath)
+            ControlCommand::RecordFailoverImpact(impact) => {
+                self.failover_impacts.change(|kept| kept.record(impact));
+                ControlOutcome::RoleChangeRecorded
             }
-            ControlCommand::RecordConvergence(record) => self.record_convergence(record),
+            ControlCommand::RecordConvergence(record) => {
+                self.convergences.change(|kept| kept.record(record));
+                ControlOutcome::RoleChangeRecorded
+            }
             ControlCommand::RecordSupersededForcedQuorum(forced_quorum) => {
                 self.record_superseded_forced_quorum(forced_quorum)
             }
@@ -105,12 +107,12 @@ impl ControlState {
         } else {
             ConfirmationState::Expired
         };
-        let mut trial = None;
+        let mut state = None;
         if let Some(record) = self.history.newest().filter(|it| it.revision == revision) {
             self.annotations
-                .change(|kept| trial = kept.resolve_confirmation(record, end));
+                .change(|kept| state = kept.resolve_confirmation(record, end));
         }
-        ControlOutcome::Confirmation(trial)
+        ControlOutcome::Confirmation(state)
     }
 
     /// If committing a configuration of `bytes` bytes would evict a revision made since the last forced quorum, which
@@ -134,27 +136,25 @@ impl ControlState {
             let bytes = u64::try_from(text.len()).unwrap_or(u64::MAX);
             return ControlOutcome::ConfigTooLarge { bytes };
         }
+        let revision = Revision(base.0.saturating_add(1));
         let next = ConfigRecord {
-            revision: Revision(base.0.saturating_add(1)),
+            revision,
             text: text.to_owned(),
             author: author.to_owned(),
             at_unix_ms,
         };
-        if self.history.get(next.revision) == Some(&next) {
+        if self.history.get(revision) == Some(&next) {
             // A retry of a proposal whose reply was lost. Later revisions may have been committed since.
-            return ControlOutcome::ConfigSet {
-                revision: next.revision,
-            };
+            return ControlOutcome::ConfigSet { revision };
         }
         let current = self.revision();
-        if base != current || next.revision == current {
+        if base != current || revision == current {
             let oldest = self.history.iter().next();
             return ControlOutcome::ConfigStale {
                 current,
                 oldest: oldest.map_or(current, |record| record.revision),
             };
         }
-        let revision = next.revision;
         self.history.push(next);
         ControlOutcome::ConfigSet { revision }
     }
@@ -170,16 +170,6 @@ impl ControlState {
                 ControlOutcome::RoleTaken
             }
         }
-    }
-
-    fn record_failover_impact(&mut self, aftermath: &FailoverImpact) -> ControlOutcome {
-        self.failover_impacts.change(|kept| kept.record(aftermath));
-        ControlOutcome::RoleChangeRecorded
-    }
-
-    fn record_convergence(&mut self, record: &Convergence) -> ControlOutcome {
-        self.convergences.change(|kept| kept.record(record));
-        ControlOutcome::RoleChangeRecorded
     }
 
     fn record_role_change(&mut self, change: &RoleChange) -> ControlOutcome {
@@ -252,10 +242,8 @@ impl ControlState {
 
     /// Records a forced quorum of a cluster generation that stepped down, unless it is an ancestor of the current one.
     fn record_superseded_forced_quorum(&mut self, forced_quorum: &ForcedQuorum) -> ControlOutcome {
-        if !self
-            .forced_quorums
-            .contains(forced_quorum.cluster_generation)
-        {
+        let generation = forced_quorum.cluster_generation;
+        if !self.forced_quorums.contains(generation) {
             self.superseded_forced_quorums.record(forced_quorum);
         }
         ControlOutcome::ForcedQuorumRecorded
@@ -266,9 +254,8 @@ impl ControlState {
     fn cluster_generation_wire(&self) -> u64 {
         let started = self.forced_quorums.iter().next_back();
         let started = started.map(|forced_quorum| forced_quorum.cluster_generation);
-        let known = self
-            .state_generation
-            .map_or(0, |current| current.cluster_generation_wire);
+        let current = self.state_generation;
+        let known = current.map_or(0, |it| it.cluster_generation_wire);
         let last = started.max(ClusterGeneration::from_wire(known));
         last.map_or(0, ClusterGeneration::to_wire)
     }

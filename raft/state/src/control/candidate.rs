@@ -22,7 +22,6 @@ pub struct Candidate {
     pub cluster_generation: ClusterGeneration,
 }
 
-/// The result of storing a candidate configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum StoreResult {
     /// The candidate is stored under this name, by this call or an earlier one.
@@ -45,9 +44,7 @@ impl Candidates {
 
     /// All candidates, ordered by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Name, &Candidate)> {
-        self.by_name
-            .iter()
-            .map(|(name, candidate)| (name, &**candidate))
+        self.by_name.iter().map(|(name, it)| (name, &**it))
     }
 
     /// The candidate called `name`.
@@ -100,11 +97,8 @@ impl Candidates {
 
     /// A checksum of all candidates, computed from their cached hashes.
     pub(super) fn digest(&self) -> Checksum {
-        let digests: Vec<_> = self
-            .by_name
-            .iter()
-            .map(|(name, candidate)| (name, candidate.digest()))
-            .collect();
+        let all = self.by_name.iter();
+        let digests: Vec<_> = all.map(|(name, it)| (name, it.digest())).collect();
         Checksum::of(&digests)
     }
 }

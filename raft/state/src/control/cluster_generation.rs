@@ -40,11 +40,8 @@ pub struct ClusterGeneration {
 type SerializedGeneration = (u64, NodeId);
 
 impl From<ClusterGeneration> for SerializedGeneration {
-    fn from(cluster_generation: ClusterGeneration) -> Self {
-        (
-            cluster_generation.to_wire() >> u8::BITS,
-            cluster_generation.bootstrap_node,
-        )
+    fn from(generation: ClusterGeneration) -> Self {
+        (generation.to_wire() >> u8::BITS, generation.bootstrap_node)
     }
 }
 

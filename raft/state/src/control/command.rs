@@ -223,11 +223,8 @@ impl fmt::Display for ControlCommand {
             Self::KeepCandidate { name, .. } => write!(f, "keep candidate {name}"),
             Self::DropCandidate { name } => write!(f, "drop candidate {name}"),
             Self::RecordForcedQuorum(forced_quorum) => {
-                write!(
-                    f,
-                    "cluster generation {} started by {}",
-                    forced_quorum.cluster_generation, forced_quorum.reason
-                )
+                let (generation, reason) = (forced_quorum.cluster_generation, forced_quorum.reason);
+                write!(f, "cluster generation {generation} started by {reason}")
             }
             Self::Members(command) => command.fmt(f),
             Self::RecordRoleChange(RoleChange { node, epoch, .. }) => {

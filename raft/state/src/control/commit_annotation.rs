@@ -65,20 +65,14 @@ impl CommitAnnotations {
 
     /// The annotation of the commit `record`, if it has one.
     pub fn for_commit(&self, record: &ConfigRecord) -> Option<&CommitAnnotation> {
-        self.0
-            .iter()
-            .find(|annotation| annotation.belongs_to(record))
+        self.0.iter().find(|it| it.belongs_to(record))
     }
 
     /// Stores `annotation`, unless it is too long or its commit already has one, as after a retried proposal.
     pub(super) fn insert(&mut self, annotation: &CommitAnnotation, history: &History) {
         let is_alike = |kept: &CommitAnnotation| {
-            (kept.revision, kept.at_unix_ms, &kept.author)
-                == (
-                    annotation.revision,
-                    annotation.at_unix_ms,
-                    &annotation.author,
-                )
+            (kept.revision, kept.at_unix_ms) == (annotation.revision, annotation.at_unix_ms)
+                && kept.author == annotation.author
         };
         if self.0.iter().any(is_alike)
             || annotation.comment.len().max(annotation.author.len())
@@ -88,13 +82,10 @@ impl CommitAnnotations {
         }
         let is_orphaned =
             |kept: &CommitAnnotation| !history.iter().any(|record| kept.belongs_to(record));
-        if let Some(idle) = self
-            .0
-            .iter()
-            .position(is_orphaned)
-            .filter(|_| self.0.len() >= Self::MAX_RECORDS)
+        if self.0.len() >= Self::MAX_RECORDS
+            && let Some(index) = self.0.iter().position(is_orphaned)
         {
-            self.0.remove(idle);
+            self.0.remove(index);
         }
         self.0.push_back(annotation.clone());
     }
@@ -105,10 +96,7 @@ impl CommitAnnotations {
         record: &ConfigRecord,
         end: ConfirmationState,
     ) -> Option<ConfirmationState> {
-        let annotation = self
-            .0
-            .iter_mut()
-            .find(|annotation| annotation.belongs_to(record))?;
+        let annotation = self.0.iter_mut().find(|it| it.belongs_to(record))?;
         if let Some(ConfirmationState::Pending { .. }) = annotation.confirmation {
             annotation.confirmation = Some(end);
         }

@@ -42,14 +42,14 @@ pub fn candidate_commands(
     (node, name, cluster_generation): (NodeId, &Name, ClusterGeneration),
     winner: &ControlState,
 ) -> Vec<ControlCommand> {
-    let parted = last_common_revision(lost, winner);
+    let common = last_common_revision(lost, winner);
     let committed = earlier
         .iter()
         .chain(lost.history().iter())
         .filter(|record| match winner.history().get(record.revision) {
             // A different commit with the same revision: the loser ran from a restored disk.
             Some(known) => known != *record,
-            None => parted.is_none_or(|parted| record.revision > parted),
+            None => common.is_none_or(|common| record.revision > common),
         })
         .map(|record| ControlCommand::KeepCandidate {
             name: Name::from(format!("{name}-r{}", record.revision)),
@@ -79,10 +79,8 @@ pub fn forced_quorum_commands(lost: &ControlState, winner: &ControlState) -> Vec
         let mut known = [winner.forced_quorums(), winner.superseded_forced_quorums()].into_iter();
         !known.any(|known| known.contains(forced_quorum.cluster_generation))
     };
-    let forced_quorums = lost
-        .superseded_forced_quorums()
-        .iter()
-        .chain(lost.forced_quorums().iter());
+    let superseded = lost.superseded_forced_quorums().iter();
+    let forced_quorums = superseded.chain(lost.forced_quorums().iter());
     let new = forced_quorums.filter(is_new).cloned();
     new.map(ControlCommand::RecordSupersededForcedQuorum)
         .collect()
@@ -92,14 +90,10 @@ pub fn forced_quorum_commands(lost: &ControlState, winner: &ControlState) -> Vec
 /// has no record of.
 fn last_common_revision(lost: &ControlState, winner: &ControlState) -> Option<Revision> {
     let only_in = |here: &ForcedQuorums, there: &ForcedQuorums| {
-        let unknown = |forced_quorum: &&ForcedQuorum| {
-            let mut known = there.iter();
-            !known.any(|known| known.cluster_generation == forced_quorum.cluster_generation)
-        };
-        here.iter()
-            .filter(unknown)
-            .map(|forced_quorum| forced_quorum.revision)
-            .min()
+        let unknown = here
+            .iter()
+            .filter(|it| !there.contains(it.cluster_generation));
+        unknown.map(|it| it.revision).min()
     };
     let (lost, winner) = (lost.forced_quorums(), winner.forced_quorums());
     let both = [only_in(lost, winner), only_in(winner, lost)];

@@ -60,11 +60,8 @@ pub struct MemberRecord {
 impl MemberRecord {
     /// Whether the member may present the certificate with this fingerprint. Any is allowed while none is recorded.
     pub fn allows_certificate(&self, fingerprint: Fingerprint) -> bool {
-        self.certificates.is_empty()
-            || self
-                .certificates
-                .iter()
-                .any(|certificate| certificate.fingerprint == fingerprint)
+        let listed = &self.certificates;
+        listed.is_empty() || listed.iter().any(|it| it.fingerprint == fingerprint)
     }
 }
 
@@ -212,11 +209,9 @@ impl Members {
             return false;
         };
         let ends = record.certificates.iter().map(|known| known.until_unix_s);
-        ends.max()
-            .is_some_and(|last| certificate.until_unix_s >= last)
-            && self
-                .removal_for_certificate(node, certificate.fingerprint)
-                .is_none()
+        let is_newest = ends.max().is_some_and(|it| certificate.until_unix_s >= it);
+        let fingerprint = certificate.fingerprint;
+        is_newest && self.removal_for_certificate(node, fingerprint).is_none()
     }
 
     /// The removal record of the machine that presents `certificate` as `node`, if it is no longer a member. That is
@@ -226,10 +221,8 @@ impl Members {
         node: NodeId,
         certificate: Fingerprint,
     ) -> Option<&MemberRemoval> {
-        if self
-            .get(node)
-            .is_some_and(|record| record.allows_certificate(certificate))
-        {
+        let record = self.get(node);
+        if record.is_some_and(|record| record.allows_certificate(certificate)) {
             return None;
         }
         let of_it = |removal: &&MemberRemoval| {

@@ -76,8 +76,8 @@ impl RoleChanges {
         if self.is_recorded_or_expired(change) || change.cause.len() > Self::MAX_CAUSE_BYTES {
             return;
         }
-        if let Err(place) = self.find(change) {
-            self.records.insert(place, change.clone());
+        if let Err(index) = self.find(change) {
+            self.records.insert(index, change.clone());
         }
         if self.records.len() > Self::MAX_RECORDS {
             self.records.pop_front();

@@ -198,11 +198,8 @@ impl ControlState {
 
     /// The highest epoch recorded for any redundancy group.
     pub fn highest_epoch(&self) -> Epoch {
-        self.roles
-            .values()
-            .map(|role| role.epoch)
-            .max()
-            .unwrap_or_default()
+        let epochs = self.roles.values().map(|role| role.epoch);
+        epochs.max().unwrap_or_default()
     }
 
     /// The NAT port blocks of `address` granted to `node`, in ascending order. Preassigned blocks are not included.
@@ -223,12 +220,8 @@ impl ControlState {
 
     /// Nodes that were removed and still have granted blocks, ascending.
     pub fn removed_with_port_blocks(&self) -> Vec<NodeId> {
-        let owners = self
-            .port_blocks
-            .values()
-            .flat_map(|blocks| blocks.values())
-            .copied();
-        let owners: std::collections::BTreeSet<NodeId> = owners.collect();
+        let owners = self.port_blocks.values().flat_map(|it| it.values());
+        let owners: std::collections::BTreeSet<NodeId> = owners.copied().collect();
         let removed = |node: &NodeId| self.members.removal(*node).is_some();
         owners.into_iter().filter(removed).collect()
     }
@@ -316,11 +309,8 @@ impl Versioned for ControlState {
 
     fn write_extensions(&self, out: &mut Vec<u8>) {
         if self.cluster_version >= ClusterVersion::V14 {
-            extensions::put(
-                out,
-                CLUSTER_VERSION_TAG,
-                &self.cluster_version.0.to_be_bytes(),
-            );
+            let version = self.cluster_version.0.to_be_bytes();
+            extensions::put(out, CLUSTER_VERSION_TAG, &version);
         }
     }
 

@@ -18,7 +18,7 @@
 //!
 //! - report a rank only while it leads the group, so that it never decreases, even across restarts;
 //! - never reuse a request ID;
-//! - never reply for the old cluster generation after [`Action::Yield`].
+//! - never reply for the old cluster generation after [`Action::StepDown`].
 
 mod messages;
 
@@ -104,9 +104,7 @@ impl StepDownMachine {
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         if self.phase == Phase::SteppedDown {
             return match event {
-                Event::GenerationChanged(cluster_generation) => {
-                    self.on_generation_changed(cluster_generation)
-                }
+                Event::GenerationChanged(generation) => self.on_generation_changed(generation),
                 Event::RequestReceived(request) => vec![retry_later(request.request_id)],
                 Event::Committed(_)
                 | Event::PeerRank(_)
@@ -118,9 +116,7 @@ impl StepDownMachine {
         }
         match event {
             Event::Committed(committed) => self.on_commit_index(committed),
-            Event::GenerationChanged(cluster_generation) => {
-                self.on_generation_changed(cluster_generation)
-            }
+            Event::GenerationChanged(generation) => self.on_generation_changed(generation),
             Event::PeerRank(peer_rank) => self.on_peer_rank(peer_rank),
             Event::PeerStoreEmpty => self.open(),
             Event::ProposalsDrained { committed } => self.on_proposals_drained(committed, now),
@@ -150,10 +146,8 @@ impl StepDownMachine {
     fn open(&mut self) -> Vec<Action> {
         let was_frozen = self.is_frozen();
         self.phase = Phase::Open;
-        was_frozen
-            .then_some(Action::ResumeProposals)
-            .into_iter()
-            .collect()
+        let action = was_frozen.then_some(Action::ResumeProposals);
+        action.into_iter().collect()
     }
 
     fn on_peer_rank(&mut self, peer_rank: GenerationRank) -> Vec<Action> {
@@ -251,10 +245,7 @@ impl StepDownMachine {
             return Vec::new();
         }
         match reply {
-            StepDownReply::Accepted => {
-                let to = winner.cluster_generation;
-                self.step_down(to)
-            }
+            StepDownReply::Accepted => self.step_down(winner.cluster_generation),
             StepDownReply::Refused => self.open(),
             StepDownReply::RetryLater => Vec::new(),
         }

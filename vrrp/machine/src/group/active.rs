@@ -88,22 +88,17 @@ impl Group {
         self.highest_epoch = self.highest_epoch.max(claim.epoch);
         if claim.state == PeerState::Active {
             let verdict = election::by_epoch(epoch, claim.epoch);
+            let by = DetectionSource::Heartbeat;
             match (self.precedence(&claim), verdict) {
-                (Ordering::Greater, _) => self.yield_all(
-                    Cause::BetterPeer(claim.node),
-                    DetectionSource::Heartbeat,
-                    now,
-                ),
+                (Ordering::Greater, _) => self.yield_all(Cause::BetterPeer(claim.node), by, now),
                 (Ordering::Less, Verdict::Yield) => {
                     let mut actions = self.raise_epoch(epoch);
                     actions.extend(self.announce_all());
                     actions
                 }
-                (Ordering::Equal, Verdict::Yield) => self.yield_all(
-                    Cause::HigherEpoch(claim.epoch),
-                    DetectionSource::Heartbeat,
-                    now,
-                ),
+                (Ordering::Equal, Verdict::Yield) => {
+                    self.yield_all(Cause::HigherEpoch(claim.epoch), by, now)
+                }
                 (Ordering::Less | Ordering::Equal, Verdict::Stay) => {
                     self.defend_active_role(epoch, claim.epoch)
                 }
@@ -146,19 +141,16 @@ impl Group {
         is_past: bool,
         now: Instant,
     ) -> Vec<Action> {
-        match self.role {
-            Role::Active { epoch } if seen > epoch => {
-                self.highest_epoch = self.highest_epoch.max(seen);
-                if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
-                    self.raise_epoch(epoch)
-                } else {
-                    self.yield_all(Cause::HigherEpoch(seen), DetectionSource::Cluster, now)
-                }
-            }
-            Role::Initialize | Role::Backup(_) | Role::Active { .. } => {
-                self.highest_epoch = self.highest_epoch.max(seen);
-                Vec::new()
-            }
+        self.highest_epoch = self.highest_epoch.max(seen);
+        let Role::Active { epoch } = self.role else {
+            return Vec::new();
+        };
+        if seen <= epoch {
+            Vec::new()
+        } else if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
+            self.raise_epoch(epoch)
+        } else {
+            self.yield_all(Cause::HigherEpoch(seen), DetectionSource::Cluster, now)
         }
     }
 
@@ -177,10 +169,8 @@ impl Group {
 
     /// Makes this node Active under a new epoch above every epoch seen so far.
     pub(super) fn claim_next_epoch(&mut self) -> Epoch {
-        let epoch = self
-            .highest_epoch
-            .max(self.other_groups_epoch)
-            .next_for(self.plan.node);
+        let highest = self.highest_epoch.max(self.other_groups_epoch);
+        let epoch = highest.next_for(self.plan.node);
         self.highest_epoch = epoch;
         self.last_claimed_epoch = epoch;
         self.role = Role::Active { epoch };
@@ -226,10 +216,7 @@ impl Group {
     /// Builds the dual-active report. Returns `None` if contact was never lost, as with a preempting peer, or if a
     /// stalled process detects the loss of contact and its replacement in the same instant.
     fn report_dual_active(&self, found_by: DetectionSource, now: Instant) -> Option<Action> {
-        let since = self
-            .peer
-            .out_of_contact_since
-            .filter(|since| *since < now)?;
+        let since = self.peer.out_of_contact_since.filter(|it| *it < now)?;
         Some(Action::Report(Report::DualActive(DualActive {
             found_by,
             at_most: now - since,

@@ -9,12 +9,10 @@ use super::event::{MemberId, PeerClaim, is_stepping_down};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
 use crate::router::RouterEvent;
-use crate::tracking::PriorityPenalty;
 
 /// Evidence that the Active router is gone, in addition to its missing advertisements.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum TakeoverEvidence {
-    /// There is no additional evidence.
     None,
     /// Heartbeats of the Active peer have stopped.
     HeartbeatsStopped(Instant),
@@ -32,7 +30,7 @@ impl TakeoverEvidence {
         }
     }
 
-    /// The takeover cause for this evidence. `parting` is the switchover reason in the peer's last heartbeat.
+    /// The takeover cause for this evidence. `reason` is the switchover reason in the peer's last heartbeat.
     const fn cause(self, reason: Option<SwitchoverReason>) -> Cause {
         match self {
             Self::None => Cause::ActiveDownTimer,
@@ -56,7 +54,6 @@ struct Drain {
     ends_at: Option<Instant>,
 }
 
-/// The state of a group in the Backup role.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backup {
     /// No takeover happens before this time.
@@ -109,7 +106,6 @@ impl Backup {
         }
     }
 
-    /// Whether this node still forwards after a switchover.
     pub(super) const fn is_draining(&self) -> bool {
         self.drain.is_some()
     }
@@ -260,7 +256,7 @@ impl Group {
                 | TakeoverEvidence::SteppedDown(_) => u32::from(self.links_down() > 0),
             },
         };
-        self.plan.interval.active_down_interval(self.plan.priority) * downs
+        self.down_interval() * downs
     }
 
     /// The peer's last heartbeat, if it reports Active and this node does not preempt it. Missing advertisements then
@@ -278,10 +274,7 @@ impl Group {
         let Role::Backup(backup) = self.role else {
             return Vec::new();
         };
-        if self
-            .takeover_due_at(&backup)
-            .is_none_or(|due_at| now < due_at)
-        {
+        if self.takeover_due_at(&backup).is_none_or(|at| now < at) {
             return Vec::new();
         }
         match forbidden {
@@ -359,13 +352,9 @@ impl Group {
     /// Whether this node has all links, has priority left after tracking penalties, and receives no heartbeats.
     /// Maintenance is ignored, because serving a link that no other router has takes precedence.
     fn is_healthy_without_heartbeats(&self) -> bool {
-        let PriorityPenalty {
-            lost, returning, ..
-        } = self.priority_state.penalty;
-        let tracked = self
-            .plan
-            .priority
-            .with_penalty(lost.saturating_add(returning));
+        let penalty = self.priority_state.penalty;
+        let lost = penalty.lost.saturating_add(penalty.returning);
+        let tracked = self.plan.priority.with_penalty(lost);
         self.links_down() == 0 && tracked > Priority::LOWEST && self.peer.current_claim().is_none()
     }
 
@@ -374,9 +363,8 @@ impl Group {
     fn on_priority_zero(&mut self, id: MemberId, advert: Advert, now: Instant) {
         let from_peer = self.peer.sends_from(advert.source);
         for member in &mut self.members {
-            let last_was_peer = member
-                .last_advert
-                .is_some_and(|last| self.peer.sends_from(last.source));
+            let last = member.last_advert;
+            let last_was_peer = last.is_some_and(|it| self.peer.sends_from(it.source));
             if member.id == id || (from_peer && last_was_peer) {
                 member.drive(RouterEvent::AdvertReceived(advert), now);
             }

@@ -31,7 +31,6 @@ pub(super) enum PeerMessage {
     Probe(Probe),
 }
 
-/// The state of a dual-active conflict.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Conflict {
     round: Option<ConflictRound>,
@@ -154,8 +153,8 @@ impl Group {
         now: Instant,
     ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let was_right = self.conflict.last_won_at.replace(now).is_some();
-        let answered_at = round.answered_at.filter(|_| was_right);
+        let had_won = self.conflict.last_won_at.replace(now).is_some();
+        let answered_at = round.answered_at.filter(|_| had_won);
         if answered_at.is_some_and(|at| now - at < interval * 5 / 8) {
             return Vec::new();
         }
@@ -211,11 +210,14 @@ impl Group {
         if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.acknowledging_probe()) {
             let sender = theirs.sender()?;
             let count = theirs.lead_over(epoch).map(|lead| epoch.count() + lead);
-            let whole = count.map_or(Epoch::NONE, |count| Epoch::new(count, sender));
+            let claimed = count.map_or(Epoch::NONE, |count| Epoch::new(count, sender));
             return Some(match self.links_down().cmp(&theirs.links_down.into()) {
                 Ordering::Less => (Verdict::Stay, Cause::BetterPeer(sender)),
                 Ordering::Greater => (Verdict::Yield, Cause::BetterPeer(sender)),
-                Ordering::Equal => (election::by_epoch(epoch, whole), Cause::HigherEpoch(whole)),
+                Ordering::Equal => (
+                    election::by_epoch(epoch, claimed),
+                    Cause::HigherEpoch(claimed),
+                ),
             });
         }
         let theirs = round.advert?;

@@ -74,11 +74,8 @@ impl PriorityState {
 type TakeoverRank = (Reverse<u16>, Priority, NodeId);
 
 const fn takeover_rank(priority: Priority, lost: u16, node: NodeId) -> TakeoverRank {
-    (
-        Reverse(links_down(lost)),
-        priority.with_penalty(lost % LINK_DOWN_PENALTY),
-        node,
-    )
+    let priority = priority.with_penalty(lost % LINK_DOWN_PENALTY);
+    (Reverse(links_down(lost)), priority, node)
 }
 
 impl PeerClaim {
@@ -174,10 +171,8 @@ impl Group {
         };
         // A link penalty is advertised at once, because any router that has the link is better.
         let links = self.links_down().saturating_mul(LINK_DOWN_PENALTY);
-        let left = self
-            .plan
-            .priority
-            .with_penalty(links.saturating_add(counts));
+        let penalty = links.saturating_add(counts);
+        let left = self.plan.priority.with_penalty(penalty);
         self.priority_state.priority = if links == 0 {
             left.max(Priority::MIN_WITH_ALL_LINKS.min(self.plan.priority))
         } else {

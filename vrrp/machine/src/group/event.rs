@@ -108,8 +108,8 @@ pub struct PeerClaim {
     pub epoch: Epoch,
     /// The sender's configured priority, without penalties.
     pub priority: Priority,
-    /// The sender's total priority penalty: the weights of its lost tracked neighbours, plus [`LINK`](super::LINK) for
-    /// each link that is down.
+    /// The sender's total priority penalty: the weights of its lost tracked neighbours, plus
+    /// [`LINK_DOWN_PENALTY`](super::LINK_DOWN_PENALTY) for each link that is down.
     pub lost: u16,
     /// Why the sender released the active role, if it has not been Active since.
     pub parting: Option<SwitchoverReason>,

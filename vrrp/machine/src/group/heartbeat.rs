@@ -15,11 +15,8 @@ impl Group {
         if claim.node == self.plan.node {
             return Vec::new();
         }
-        if self
-            .peer
-            .last_claim()
-            .is_some_and(|last| last.boot == claim.boot && last.priority != claim.priority)
-        {
+        let last = self.peer.last_claim();
+        if last.is_some_and(|last| last.boot == claim.boot && last.priority != claim.priority) {
             self.start_settling(now);
         }
         let was_active = self.peer.claimed_active();

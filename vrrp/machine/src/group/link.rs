@@ -61,8 +61,7 @@ impl Group {
             Role::Active { .. } if self.peer_is_no_better() => vec![Action::Heartbeat],
             Role::Active { .. } => {
                 // Keep forwarding on the other links until another router takes over, if any does.
-                let down = self.plan.interval.active_down_interval(self.plan.priority);
-                self.hand_over(cause, now + down, now)
+                self.hand_over(cause, now + self.down_interval(), now)
             }
         }
     }
@@ -101,7 +100,6 @@ impl Group {
         (member.link_up == up).then_some(member)
     }
 
-    /// Whether at least one member's link is up.
     pub(super) fn has_link(&self) -> bool {
         self.members.iter().any(|member| member.link_up)
     }
@@ -111,18 +109,14 @@ impl Group {
         self.members.iter().any(|it| it.link_up && it.advertises())
     }
 
-    /// The members whose link is down.
     pub(super) fn down_members(&self) -> Vec<MemberId> {
-        self.members
-            .iter()
-            .filter(|member| !member.link_up)
-            .map(|member| member.id)
-            .collect()
+        let down = self.members.iter().filter(|member| !member.link_up);
+        down.map(|member| member.id).collect()
     }
 
     /// Whether `member`'s link is up. A frame may still be read after its link has gone down.
     pub(super) fn is_link_up(&self, member: MemberId) -> bool {
-        let place = self.members.get(usize::from(member.0));
-        place.is_some_and(|member| member.link_up)
+        let member = self.members.get(usize::from(member.0));
+        member.is_some_and(|it| it.link_up)
     }
 }

@@ -1,6 +1,5 @@
 //! A group member: its virtual router, link state and last received advertisement.
 
-use core::time::Duration;
 use std::net::IpAddr;
 
 use types::Instant;
@@ -17,7 +16,6 @@ pub(super) struct LastAdvert {
     pub(super) source: IpAddr,
 }
 
-/// One member of the group.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) id: MemberId,
@@ -52,14 +50,12 @@ impl Member {
     /// Passes `event` to the virtual router, and converts its actions into group actions for this member.
     pub(super) fn drive(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
         let member = self.id;
-        self.router
-            .handle(event, now)
-            .into_iter()
-            .map(|action| match action {
-                RouterAction::Advertise(priority) => Action::Advertise { member, priority },
-                RouterAction::Announce => Action::Announce { member },
-            })
-            .collect()
+        let convert = |action| match action {
+            RouterAction::Advertise(priority) => Action::Advertise { member, priority },
+            RouterAction::Announce => Action::Announce { member },
+        };
+        let actions = self.router.handle(event, now);
+        actions.into_iter().map(convert).collect()
     }
 
     /// Whether the member sends advertisements and takes part in the election.
@@ -90,13 +86,7 @@ impl Member {
         let last = self.last_advert?;
         let interval = self.router.active_adver_interval();
         let missing_at = last.at + interval.duration() * 3 / 2;
-        let quick = silent_at.max(missing_at) + self.skew();
+        let quick = silent_at.max(missing_at) + interval.skew_time(self.router.plan().priority);
         self.held_until.max(Some(quick.min(down_at)))
-    }
-
-    fn skew(&self) -> Duration {
-        self.router
-            .active_adver_interval()
-            .skew_time(self.router.plan().priority)
     }
 }

@@ -10,7 +10,6 @@ use crate::advert::{Advert, Priority};
 /// Whether the peer's heartbeats arrive on at least one HA link.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum HeartbeatStatus {
-    /// No heartbeat has been received since startup.
     NeverReceived,
     /// Heartbeats are arriving; this is the latest one.
     Receiving(PeerClaim),
@@ -18,12 +17,10 @@ pub(super) enum HeartbeatStatus {
     TimedOut(PeerClaim),
 }
 
-/// A redundancy group's state about the peer node.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     /// The source addresses of the peer's advertisements.
     sources: Vec<IpAddr>,
-    /// The status of the peer's heartbeats on the HA links.
     pub(super) heartbeats: HeartbeatStatus,
     /// Whether both nodes are Active and this node has reported the conflict.
     pub(super) in_conflict: bool,
@@ -84,7 +81,6 @@ impl Peer {
         }
     }
 
-    /// Whether heartbeats pass both ways.
     pub(super) fn has_two_way_heartbeats(&self) -> bool {
         self.current_claim().is_some_and(|claim| claim.hears_us)
     }
@@ -102,7 +98,6 @@ impl Peer {
         self.last_claim().map(|claim| claim.node)
     }
 
-    /// Whether the last heartbeat reported Active.
     pub(super) fn claimed_active(&self) -> bool {
         self.last_claim()
             .is_some_and(|claim| claim.state == PeerState::Active)

@@ -43,11 +43,9 @@ pub(super) struct Probing {
 impl Probing {
     /// Resets the schedule for a new epoch claim, so that the first probe is sent at once.
     pub(super) const fn restart(&mut self) {
-        (
-            self.next_at,
-            self.extra_probe_at,
-            self.received_advert_or_heartbeat,
-        ) = (Instant::START, None, false);
+        self.next_at = Instant::START;
+        self.extra_probe_at = None;
+        self.received_advert_or_heartbeat = false;
     }
 
     /// Schedules one extra probe for `at`, unless one is scheduled already.
@@ -82,11 +80,7 @@ impl Group {
 
     /// When the next conflict probe is due; `None` unless this node is Active and out of contact with its peer.
     pub(super) fn probe_due_at(&self) -> Option<Instant> {
-        let Probing {
-            next_at,
-            extra_probe_at,
-            ..
-        } = self.probing;
+        let (next_at, extra_probe_at) = (self.probing.next_at, self.probing.extra_probe_at);
         let is_active = matches!(self.role, Role::Active { .. });
         (is_active && self.is_out_of_contact())
             .then(|| extra_probe_at.map_or(next_at, |at| at.min(next_at)))
@@ -103,10 +97,8 @@ impl Group {
         }
         (self.probing.sent_at, self.probing.next_at) = (now, now + PROBE_INTERVAL);
         self.probing.extra_probe_at.take_if(|at| *at <= now);
-        if !actions
-            .iter()
-            .any(|it| matches!(it, Action::Advertise { .. }))
-        {
+        let is_advert = |it: &Action| matches!(it, Action::Advertise { .. });
+        if !actions.iter().any(is_advert) {
             let linked = self.members.iter().filter(|member| member.link_up);
             actions.extend(linked.map(|member| self.advert_on(member.id)));
         }
@@ -131,10 +123,8 @@ impl Group {
         // Track the probe's epoch, so that a later legitimate takeover does not lose to it.
         if let Some(lead) = probe.lead_over(self.highest_epoch) {
             if self.probing.epoch_limit.0 <= now {
-                self.probing.epoch_limit = (
-                    now + PROBE_INTERVAL,
-                    self.highest_epoch.count() + MAX_PROBE_EPOCH_ADVANCE,
-                );
+                let limit = self.highest_epoch.count() + MAX_PROBE_EPOCH_ADVANCE;
+                self.probing.epoch_limit = (now + PROBE_INTERVAL, limit);
             }
             let count = (self.highest_epoch.count() + lead).min(self.probing.epoch_limit.1);
             self.highest_epoch = self.highest_epoch.max(Epoch::new(count, sender));

@@ -40,10 +40,8 @@ impl Group {
         let planned = (0..u8::MAX).map(MemberId).zip(&plan.members).zip(origins);
         let mut members = Vec::new();
         for ((id, wanted), origin) in planned {
-            let kept = self
-                .members
-                .iter()
-                .find(|it| *origin == MemberOrigin::Kept(it.id));
+            let is_kept = |it: &&Member| *origin == MemberOrigin::Kept(it.id);
+            let kept = self.members.iter().find(is_kept);
             let mut member = kept.cloned().unwrap_or_else(|| Member {
                 link_up: *origin == MemberOrigin::Added { link_up: true },
                 is_new: self.probing.is_paired,
@@ -54,11 +52,8 @@ impl Group {
             member.router.set_interval(plan.interval, now);
             members.push(member);
         }
-        if plan.priority != self.plan.priority
-            || origins
-                .iter()
-                .any(|it| matches!(it, MemberOrigin::Added { .. }))
-        {
+        let is_added = |it: &MemberOrigin| matches!(it, MemberOrigin::Added { .. });
+        if plan.priority != self.plan.priority || origins.iter().any(is_added) {
             self.start_settling(now);
         }
         self.peer.add_sources(plan.peer_sources.clone());
@@ -74,12 +69,8 @@ impl Group {
         });
         if self.state_name() != from {
             let down = self.down_members().first().copied();
-            actions.push(self.transition(
-                from,
-                down.map_or(Cause::LinkRestored, Cause::LinkDown),
-                now,
-                now,
-            ));
+            let cause = down.map_or(Cause::LinkRestored, Cause::LinkDown);
+            actions.push(self.transition(from, cause, now, now));
         }
         Ok(self.suppress_if_simulating_failure(actions))
     }

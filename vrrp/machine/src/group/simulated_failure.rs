@@ -40,10 +40,7 @@ impl Group {
     /// Starts a simulated node failure, but only if this node is Active and has two-way heartbeats with a peer that can
     /// take over.
     pub(super) fn start_simulated_failure(&mut self, now: Instant) -> Vec<Action> {
-        let has_contact = self
-            .peer
-            .current_claim()
-            .is_some_and(|claim| claim.hears_us);
+        let has_contact = self.peer.has_two_way_heartbeats();
         let has_role = matches!(self.role, Role::Active { .. });
         if has_role && has_contact && self.peer_can_take_over() && !self.is_simulating_failure() {
             self.simulated_failure = Some(SimulatedFailure {
@@ -56,14 +53,13 @@ impl Group {
 
     /// Whether the peer is running and has at least as many links, so that a simulated failure loses no traffic.
     pub(super) fn peer_can_take_over(&self) -> bool {
-        self.peer
-            .current_claim()
-            .is_some_and(|claim| match claim.state {
-                PeerState::Backup | PeerState::Fault | PeerState::Active => {
-                    claim.links_down() <= self.links_down()
-                }
-                PeerState::Initialize | PeerState::Released => false,
-            })
+        let claim = self.peer.current_claim();
+        claim.is_some_and(|claim| match claim.state {
+            PeerState::Backup | PeerState::Fault | PeerState::Active => {
+                claim.links_down() <= self.links_down()
+            }
+            PeerState::Initialize | PeerState::Released => false,
+        })
     }
 
     /// Handles an injected link failure. The role is offered as for a real one, and requested back as after any drill.
@@ -71,7 +67,7 @@ impl Group {
         if self.peer_is_no_better() {
             return vec![Action::Heartbeat];
         }
-        let down = self.plan.interval.active_down_interval(self.plan.priority);
+        let down = self.down_interval();
         let actions = self.hand_over(Cause::Release(SwitchoverReason::Drill), now + down, now);
         if let Role::Backup(backup) = &mut self.role {
             backup.reported_state = PeerState::Released;
@@ -119,12 +115,8 @@ impl Group {
         }
         let mut actions = vec![Action::Heartbeat];
         // Advertise as well, because the HA links may have failed meanwhile.
-        let priority = self.effective_priority();
         let linked = self.members.iter().filter(|member| member.link_up);
-        actions.extend(linked.map(|member| Action::Advertise {
-            member: member.id,
-            priority,
-        }));
+        actions.extend(linked.map(|member| self.advert_on(member.id)));
         actions.extend(self.announce_all());
         actions
     }
@@ -140,11 +132,8 @@ impl Group {
         self.peer.in_conflict = false;
         let mut actions = vec![Action::Drain];
         actions.extend(self.drive_all(RouterEvent::Yield, now));
-        self.role = Role::Backup(Backup::released(
-            SwitchoverReason::Drill,
-            silence.started_at,
-            now,
-        ));
+        let backup = Backup::released(SwitchoverReason::Drill, silence.started_at, now);
+        self.role = Role::Backup(backup);
         self.active_last_seen_at = Some(now);
         actions.push(Action::Heartbeat);
         actions.push(self.transition(from, Cause::Release(SwitchoverReason::Drill), now, now));

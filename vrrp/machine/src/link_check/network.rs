@@ -62,7 +62,7 @@ pub(super) struct Network {
     grace: u32,
     has_carrier: bool,
     /// The age of the peer's last hello.
-    heard: Option<u32>,
+    hello_age: Option<u32>,
     /// `None` while hellos pass both ways.
     probing: Option<Probing>,
 }
@@ -105,7 +105,7 @@ impl Network {
         } else {
             self.probing.get_or_insert_default();
         }
-        self.heard.replace(0).is_none()
+        self.hello_age.replace(0).is_none()
     }
 
     pub(super) fn answered(&mut self, host: IpAddr) {
@@ -128,8 +128,8 @@ impl Network {
     pub(super) fn tick(&mut self, interface: Giid, seen: Observed<'_>, timeout: u32) {
         self.has_carrier = seen.has_carrier;
         self.grace = self.grace.saturating_sub(1);
-        self.heard = self.heard.map(|it| it + 1).filter(|it| *it < timeout);
-        if !seen.has_carrier || (self.heard.is_none() && self.probing.is_none()) {
+        self.hello_age = self.hello_age.map(|it| it + 1).filter(|it| *it < timeout);
+        if !seen.has_carrier || (self.hello_age.is_none() && self.probing.is_none()) {
             self.probing = Some(Probing::default());
         }
         let Some(probing) = &mut self.probing else {
@@ -137,20 +137,13 @@ impl Network {
         };
         probing.age = probing.age.saturating_add(1);
         probing.since_probe = probing.since_probe.saturating_add(1);
-        probing.answer = probing
-            .answer
-            .map(|(host, age)| (host, age + 1))
-            .filter(|(_, age)| *age < ANSWER_HOLD);
-        let reported = seen
-            .peer_reaches
-            .into_iter()
-            .flatten()
-            .find(|it| it.0 == interface);
+        let aged = probing.answer.map(|(host, age)| (host, age + 1));
+        probing.answer = aged.filter(|(_, age)| *age < ANSWER_HOLD);
+        let reached = seen.peer_reaches.unwrap_or_default();
+        let reported = reached.iter().find(|it| it.0 == interface);
         probing.peer_host = reported.map(|&(_, host)| {
-            probing
-                .peer_host
-                .filter(|it| it.0 == host)
-                .unwrap_or((host, 0))
+            let known = probing.peer_host.filter(|it| it.0 == host);
+            known.unwrap_or((host, 0))
         });
         if let Some((host, ISOLATED_AFTER..)) = probing.peer_host
             && probing.answer.is_none()
@@ -164,16 +157,13 @@ impl Network {
     }
 
     pub(super) const fn hears_peer(&self) -> bool {
-        self.heard.is_some()
+        self.hello_age.is_some()
     }
 
     /// Hellos to an absent peer are flooded, so they slow down.
     pub(super) fn hello_period(&self) -> u32 {
-        let is_absent = self.heard.is_none()
-            && self
-                .probing
-                .as_ref()
-                .is_some_and(|it| it.age > REPORT_AFTER);
+        let probing = self.probing.as_ref();
+        let is_absent = self.hello_age.is_none() && probing.is_some_and(|it| it.age > REPORT_AFTER);
         if is_absent { SLOW_PERIOD } else { 1 }
     }
 
@@ -209,11 +199,8 @@ impl Network {
         // Each round includes the host that is most likely to answer.
         let mut hosts = Vec::from_iter(probing.peer_host.map(|it| it.0).or(self.preferred));
         let count = if is_refresh { 1 } else { 2 - hosts.len() };
-        let next = probing
-            .unanswered
-            .checked_rem(candidates.len())
-            .unwrap_or(0);
-        let others = candidates.into_iter().skip(next).take(count);
+        let next = probing.unanswered.checked_rem(candidates.len());
+        let others = candidates.into_iter().skip(next.unwrap_or(0)).take(count);
         probing.unanswered += others.len();
         hosts.extend(others);
         probing.since_probe = 0;
@@ -225,29 +212,20 @@ impl Network {
     }
 
     fn candidates(&self) -> impl Iterator<Item = IpAddr> {
-        let others = self
-            .hosts
-            .iter()
-            .copied()
-            .filter(|it| Some(*it) != self.preferred);
+        let hosts = self.hosts.iter().copied();
+        let others = hosts.filter(|it| Some(*it) != self.preferred);
         let suggested = self.probing.iter().flat_map(|it| &it.suggested).copied();
         self.preferred.into_iter().chain(others).chain(suggested)
     }
 
     /// The next hosts to be probed, while none answers.
     pub(super) fn unanswered(&self) -> impl Iterator<Item = IpAddr> {
-        let probing = self
-            .probing
-            .as_ref()
-            .filter(|it| self.has_carrier && it.answer.is_none() && !it.is_isolated);
+        let probing = self.probing.as_ref().filter(|_| self.has_carrier);
+        let probing = probing.filter(|it| it.answer.is_none() && !it.is_isolated);
         let next = probing.and_then(|it| it.unanswered.checked_rem(self.hosts.len()));
         let count = next.map_or(0, |_| self.hosts.len().min(REPORTED_HOSTS));
-        self.hosts
-            .iter()
-            .copied()
-            .cycle()
-            .skip(next.unwrap_or(0))
-            .take(count)
+        let hosts = self.hosts.iter().copied().cycle();
+        hosts.skip(next.unwrap_or(0)).take(count)
     }
 
     pub(super) fn suggest(&mut self, host: IpAddr) {
@@ -261,10 +239,6 @@ impl Network {
         {
             probing.suggested.push(host);
         }
-    }
-
-    fn knows_hosts(&self) -> bool {
-        self.candidates().next().is_some()
     }
 
     pub(super) fn answering_host(&self) -> Option<IpAddr> {
@@ -282,7 +256,7 @@ impl Network {
             (Some(_), Some((_, PARTITIONED_AFTER..))) => Connectivity::Partitioned,
             (Some(_), _) => Connectivity::Hosts,
             _ if self.grace > 0 || probing.age < REPORT_AFTER => Connectivity::Checking,
-            _ if self.knows_hosts() => Connectivity::Silent,
+            _ if self.candidates().next().is_some() => Connectivity::Silent,
             (None, _) => Connectivity::Untested,
         }
     }

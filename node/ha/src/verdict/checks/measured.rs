@@ -34,11 +34,8 @@ pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
 pub(super) fn links(facts: &PairFacts, nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let is_peer_absent = facts.peer.as_ref().is_none_or(|it| !it.has_heartbeats);
     // A peer of an earlier release sends no hellos.
-    let both_check = nodes
-        .iter()
-        .filter(|it| it.traffic.measured.is_some())
-        .count()
-        == 2;
+    let measuring = nodes.iter().filter(|it| it.traffic.measured.is_some());
+    let both_check = measuring.count() == 2;
     let mut reported = Vec::new();
     for node in nodes {
         for fault in node.link_faults() {
@@ -85,13 +82,9 @@ fn link(node: &NodeFacts, fault: &LinkFault) -> CheckFailure {
         ),
     };
     CheckFailure {
-        check: Check::Interfaces,
-        verdict,
-        found,
-        next_step: next_step.to_owned(),
         allows_switchover: verdict == Verdict::Degraded
             || (fault.kind == LinkFaultKind::Isolated && node.active.is_some()),
-        alarm: None,
+        ..CheckFailure::new(Check::Interfaces, verdict, &found, next_step)
     }
 }
 

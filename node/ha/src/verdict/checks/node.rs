@@ -42,11 +42,8 @@ pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 }
 
 pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
-    for interface in node
-        .interfaces_down
-        .iter()
-        .filter(|it| !node.is_isolated_on(it))
-    {
+    let down = node.interfaces_down.iter();
+    for interface in down.filter(|it| !node.is_isolated_on(it)) {
         failed.push(node.degraded(
             Check::Interfaces,
             &format!("interface {interface} is down"),
@@ -94,9 +91,9 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 /// fix it.
 fn routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     let is_broken = node.routing.iter().any(RoutingFault::is_stack_failure);
-    for lack in &node.routing {
-        let (found, next_step) = (lack.to_string(), lack.next_step());
-        failed.push(if is_broken || matches!(lack, RoutingFault::Neighbor(_)) {
+    for fault in &node.routing {
+        let (found, next_step) = (fault.to_string(), fault.next_step());
+        failed.push(if is_broken || matches!(fault, RoutingFault::Neighbor(_)) {
             node.degraded_allowing_switchover(Check::Routing, &found, next_step)
         } else {
             node.degraded(Check::Routing, &found, next_step)
@@ -166,11 +163,11 @@ pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
         ("control", control.collect::<Vec<_>>(), Verdict::Degraded),
         ("state", state.collect(), Verdict::Unprotected),
     ] {
-        let goes_on = quorums.contains(&&Quorum::Ok);
+        let is_up = quorums.contains(&&Quorum::Ok);
         for (node, quorum) in nodes.iter().zip(quorums) {
             if let Quorum::Stopped { why } = quorum {
                 failed.push(CheckFailure {
-                    verdict: if goes_on { without } else { Verdict::NoQuorum },
+                    verdict: if is_up { without } else { Verdict::NoQuorum },
                     ..node.degraded(
                         Check::Groups,
                         &format!("the {group} group has stopped there: {why}"),
@@ -190,17 +187,14 @@ pub(super) fn links_via_peer([active, other]: [&NodeFacts; 2], failed: &mut Vec<
     }
     let lacks = active.interfaces_down.iter();
     for interface in lacks.filter(|name| !other.interfaces_down.contains(name)) {
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Interfaces,
-            verdict: Verdict::Unprotected,
-            found: format!(
+        failed.push(CheckFailure::unprotected(
+            Check::Interfaces,
+            &format!(
                 "node {} uses the link of node {} on {interface}: both nodes and an HA link between them are needed",
                 active.name, other.name
             ),
-            next_step: "repair the links that are down; see 'tandem show interfaces' on both nodes".to_owned(),
-        });
+            "repair the links that are down; see 'tandem show interfaces' on both nodes",
+        ));
     }
 }
 
@@ -227,7 +221,7 @@ pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<CheckFailure>
 pub(super) fn missing_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for interface in &node.missing_adverts_on {
         let name = &node.name;
-        let (beside, next_step) = if node.filtered_adverts_on.contains(interface) {
+        let (detail, next_step) = if node.filtered_adverts_on.contains(interface) {
             (
                 "although its own port works",
                 "a filter or a switch blocks VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network \
@@ -245,19 +239,16 @@ pub(super) fn missing_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFai
                 ),
             )
         };
-        failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Interfaces,
-            // One of the nodes is isolated. If it is the active one and the standby reaches hosts there, the role moves
-            // automatically.
-            verdict: Verdict::Unprotected,
-            found: format!(
-                "node {name}: the active node's advertisements do not arrive on {interface}, {beside}"
-            ),
-            next_step: next_step + ". An Intel i40e card drops them by source pruning, unless 'ethtool --set-priv-flags DEVICE \
-                 disable-source-pruning on' is set",
-        });
+        // One of the nodes is isolated. If it is the active one and the standby reaches hosts there, the role moves
+        // automatically.
+        let found = format!(
+            "node {name}: the active node's advertisements do not arrive on {interface}, {detail}"
+        );
+        let next_step = next_step
+            + ". An Intel i40e card drops them by source pruning, unless 'ethtool --set-priv-flags DEVICE \
+                 disable-source-pruning on' is set";
+        let failure = CheckFailure::unprotected(Check::Interfaces, &found, &next_step);
+        failed.push(failure);
     }
 }
 
@@ -312,11 +303,11 @@ fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         ));
     }
     if node.republish_backlog > 0 {
-        let untold = node.republish_backlog;
+        let backlog = node.republish_backlog;
         failed.push(node.degraded(
             Check::Replication,
             &format!(
-                "{untold} session changes remain to be republished: the state group was recreated"
+                "{backlog} session changes remain to be republished: the state group was recreated"
             ),
             "no action needed: this takes seconds unless the node or the HA links are overloaded",
         ));
@@ -339,10 +330,7 @@ fn drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
             &format!("{shards} shards differ from the committed session table"),
             "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'",
         ));
-    } else if node
-        .verified_ago
-        .is_some_and(|ago| ago > MAX_VERIFICATION_AGE)
-    {
+    } else if node.verified_ago > Some(MAX_VERIFICATION_AGE) {
         failed.push(node.degraded(
             Check::Drift,
             "the session tables have not been verified for minutes",
@@ -353,14 +341,7 @@ fn drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 
 impl NodeFacts {
     fn degraded(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
-        CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check,
-            verdict: Verdict::Degraded,
-            found: format!("node {}: {found}", self.name),
-            next_step: next_step.to_owned(),
-        }
+        CheckFailure::degraded(check, &format!("node {}: {found}", self.name), next_step)
     }
 
     /// Like `degraded`, but allows a switchover if this node is the active one, because its peer may not have the

@@ -28,33 +28,24 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let peer = facts.peer.as_ref();
     let there = peer.and_then(|peer| peer.active);
     match (here, there) {
-        (Some(here), Some(there)) => failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Roles,
-            verdict: Verdict::SplitBrain,
-            found: format!("both nodes are active, with epochs {here} and {there}"),
-            next_step: "one node steps down as soon as they reach each other: check connectivity between them on the \
-             shared interfaces"
-                .to_owned(),
-        }),
-        (None, None) if peer.map_or(!facts.sees_other_router, |peer| peer.has_heartbeats) => failed.push(CheckFailure {
-            allows_switchover: false,
-            alarm: None,
-            check: Check::Roles,
-            verdict: Verdict::Unprotected,
-            found: "no node is active".to_owned(),
-            next_step:
-                "check 'tandem show vrrp': a node cannot become active while all its shared interfaces are down \
-                 or another router is active, such as a removed node that is still running"
-                    .to_owned(),
-        }),
+        (Some(here), Some(there)) => failed.push(CheckFailure::new(
+            Check::Roles,
+            Verdict::SplitBrain,
+            &format!("both nodes are active, with epochs {here} and {there}"),
+            "one node steps down as soon as they reach each other: check connectivity between them on the \
+             shared interfaces",
+        )),
+        (None, None) if peer.map_or(!facts.sees_other_router, |peer| peer.has_heartbeats) => failed.push(CheckFailure::unprotected(
+            Check::Roles,
+            "no node is active",
+            "check 'tandem show vrrp': a node cannot become active while all its shared interfaces are down \
+                 or another router is active, such as a removed node that is still running",
+        )),
         // An unreachable peer may be active; the peer check reports that case.
         (Some(_), None) | (None, Some(_) | None) => {}
     }
 }
 
-/// Checks that the standby node is ready.
 pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let report = facts.peer.as_ref().and_then(|peer| peer.report.as_ref());
     let standby = if facts.here.active.is_some() {
@@ -70,21 +61,15 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
         NodeRole::Syncing | NodeRole::StandbyNotReady => Verdict::Degraded,
         NodeRole::Joining | NodeRole::Isolated | NodeRole::Failed => Verdict::Unprotected,
     };
-    failed.push(CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::Standby,
-        verdict,
-        found: format!("node {} is {}", standby.name, standby.role),
-        next_step: if facts.here.active.is_some() {
-            format!(
-                "run 'tandem show ha' on node {} for the reasons",
-                standby.name
-            )
-        } else {
-            "see the reasons below".to_owned()
-        },
-    });
+    let name = &standby.name;
+    let found = format!("node {name} is {}", standby.role);
+    let next_step: &str = if facts.here.active.is_some() {
+        &format!("run 'tandem show ha' on node {name} for the reasons")
+    } else {
+        "see the reasons below"
+    };
+    let failure = CheckFailure::new(Check::Standby, verdict, &found, next_step);
+    failed.push(failure);
 }
 
 /// Reports links that either node uses through its peer.
@@ -98,17 +83,14 @@ pub(super) fn links_via_peer(facts: &PairFacts, failed: &mut Vec<CheckFailure>) 
 /// Reports a group whose heartbeats are blocked while those of the first group pass.
 pub(super) fn blocked_heartbeats(group: &GroupFacts) -> Option<CheckFailure> {
     let port = group.blocked_port?;
-    Some(CheckFailure {
-        allows_switchover: false,
-        alarm: None,
-        check: Check::HaLinks,
-        verdict: Verdict::Degraded,
-        found: format!(
+    Some(CheckFailure::degraded(
+        Check::HaLinks,
+        &format!(
             "the heartbeats of redundancy-group {} do not pass both ways",
             group.name
         ),
-        next_step: format!(
+        &format!(
             "allow UDP port {port} on the HA links; if the groups have changed since the peer started, restart it"
         ),
-    })
+    ))
 }

@@ -94,19 +94,11 @@ impl SnapshotSource<'_> {
                 let [prefix, origin, via] =
                     ["prefix", "origin", "via"].map(|name| string_field(&route, name));
                 let family = if prefix.contains(':') { "ipv6" } else { "ipv4" };
-                let key = format!(
-                    "{table} {prefix} {origin} {via} {}",
-                    string_field(&route, "interface")
-                );
-                rows.push(Row {
-                    key,
-                    names,
-                    data: with_field(
-                        with_field(with_field(route, "table", table), "family", family),
-                        "protocol",
-                        origin,
-                    ),
-                });
+                let interface = string_field(&route, "interface");
+                let key = format!("{table} {prefix} {origin} {via} {interface}");
+                let data = with_field(with_field(route, "table", table), "family", family);
+                let data = with_field(data, "protocol", origin);
+                rows.push(Row { key, names, data });
             }
         }
         Some(rows)
@@ -114,69 +106,41 @@ impl SnapshotSource<'_> {
 
     pub(super) async fn sessions(&self) -> Option<Vec<Row>> {
         // Take the count from the HA status, because listing sessions makes the processors scan their tables.
-        let total = self
-            .call_node(None, "ShowHa", &Value::Null)
-            .await?
-            .get("sessions")?
-            .as_u64()?;
-        let listed = if total <= MAX_LISTED_SESSIONS {
-            Some(
-                self.call_node(
-                    None,
-                    "ShowSessions",
-                    &json!({ "limit": MAX_LISTED_SESSIONS }),
-                )
-                .await?,
-            )
-        } else {
-            None
-        };
-        let summary = Row {
+        let ha = self.call_node(None, "ShowHa", &Value::Null).await?;
+        let total = ha.get("sessions")?.as_u64()?;
+        let (is_listed, mut rows) = (total <= MAX_LISTED_SESSIONS, Vec::new());
+        if is_listed {
+            let request = json!({ "limit": MAX_LISTED_SESSIONS });
+            let reply = self.call_node(None, "ShowSessions", &request).await?;
+            rows.extend(list(&reply, "sessions").map(session));
+        }
+        rows.push(Row {
             key: "summary".to_owned(),
             names: latest_only("sessions.summary"),
-            data: json!({ "total": total, "is_listed": listed.is_some() }),
-        };
-        Some(
-            listed
-                .iter()
-                .flat_map(|reply| list(reply, "sessions"))
-                .map(session)
-                .chain([summary])
-                .collect(),
-        )
+            data: json!({ "total": total, "is_listed": is_listed }),
+        });
+        Some(rows)
     }
 
     /// Ranks the busiest sessions of both nodes. Each node measures only the traffic that it forwards.
     pub(in crate::web) async fn top(&self) -> Vec<Row> {
-        let replies = self
-            .call_both_nodes(
-                "ShowSessions",
-                &json!({ "limit": MAX_TOP_SESSIONS, "top_bandwidth": true }),
-            )
-            .await;
+        let request = json!({ "limit": MAX_TOP_SESSIONS, "top_bandwidth": true });
+        let replies = self.call_both_nodes("ShowSessions", &request).await;
         let mut all = Vec::new();
         for (node, reply) in &replies {
-            all.extend(
-                reply
-                    .iter()
-                    .flat_map(|reply| list(reply, "sessions"))
-                    .map(|it| (node, it)),
-            );
+            let sessions = reply.iter().flat_map(|reply| list(reply, "sessions"));
+            all.extend(sessions.map(|it| (node, it)));
         }
         let rate = |it: &Value| it.get("bits_per_second").and_then(Value::as_u64);
         all.sort_by_key(|(_, it)| std::cmp::Reverse(rate(it)));
-        let row = |(rank, (node, it)): (u64, (&String, &Value))| Row {
-            key: format!("top/{rank:02}"),
-            names: latest_only("sessions.top"),
-            data: with_field(
-                with_field(
-                    with_field(session_summary(it), "rank", rank),
-                    "node",
-                    &**node,
-                ),
-                "bits_per_second",
-                rate(it),
-            ),
+        let row = |(rank, (node, it)): (u64, (&String, &Value))| {
+            let data = with_field(session_summary(it), "rank", rank);
+            let data = with_field(data, "node", node.as_str());
+            Row {
+                key: format!("top/{rank:02}"),
+                names: latest_only("sessions.top"),
+                data: with_field(data, "bits_per_second", rate(it)),
+            }
         };
         (1..=MAX_TOP_SESSIONS).zip(all).map(row).collect()
     }
@@ -191,11 +155,8 @@ impl SnapshotSource<'_> {
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes(call, &Value::Null).await {
             for item in reply.iter().flat_map(|reply| list(reply, name)) {
-                let key = keys
-                    .iter()
-                    .map(|key| string_field(item, key))
-                    .collect::<Vec<_>>()
-                    .join("/");
+                let key: Vec<_> = keys.iter().map(|key| string_field(item, key)).collect();
+                let key = key.join("/");
                 rows.extend(views.map(|(names, fields)| Row {
                     key: format!("{}/{node}/{key}", names.changed),
                     names,
@@ -208,25 +169,14 @@ impl SnapshotSource<'_> {
 
     /// Returns the total number of items, and the items themselves if there are at most `limit`.
     async fn list_if_small(&self, call: &str, name: &str, limit: u64) -> Option<(u64, Vec<Value>)> {
-        let total = self
-            .call_node(None, call, &json!({ "limit": 1 }))
-            .await?
-            .get("total")?
-            .as_u64()?;
+        let first = self.call_node(None, call, &json!({ "limit": 1 })).await?;
+        let total = first.get("total")?.as_u64()?;
         if total > limit {
             return Some((total, Vec::new()));
         }
-        Some((
-            total,
-            list(
-                &self
-                    .call_node(None, call, &json!({ "limit": limit }))
-                    .await?,
-                name,
-            )
-            .cloned()
-            .collect(),
-        ))
+        let request = json!({ "limit": limit });
+        let reply = self.call_node(None, call, &request).await?;
+        Some((total, list(&reply, name).cloned().collect()))
     }
 }
 
@@ -259,9 +209,6 @@ fn session_summary(it: &Value) -> Value {
         ],
     );
     let named = pick(it, &["id", "service", "tenant", "owner"]);
-    with_field(
-        with_field(named, "proto", string_field(it, "protocol")),
-        "forward",
-        flow,
-    )
+    let named = with_field(named, "proto", string_field(it, "protocol"));
+    with_field(named, "forward", flow)
 }

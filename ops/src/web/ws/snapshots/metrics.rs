@@ -34,10 +34,8 @@ impl SnapshotSource<'_> {
             if let Some(node) = &query.node {
                 request = super::with_field(request, "of_node", node.as_str());
             }
-            let (family, reply) = (
-                Metric::find(id)?.family,
-                self.call_node(None, "QueryStats", &request).await?,
-            );
+            let family = Metric::find(id)?.family;
+            let reply = self.call_node(None, "QueryStats", &request).await?;
             let point =
                 |it: &Value| Some((it.get("to_unix_ms")?.as_u64()?, it.get("last")?.as_f64()?));
             for history in list(&reply, "series") {
@@ -51,11 +49,8 @@ impl SnapshotSource<'_> {
 
 fn series(family: Family, node: &str, stat: &Value) -> Row {
     let table = family.table();
-    let id = format!(
-        "/stats/{}/{}",
-        table.path,
-        string_field(stat, "metric").replace(' ', "/")
-    );
+    let metric = string_field(stat, "metric").replace(' ', "/");
+    let id = format!("/stats/{}/{metric}", table.path);
     let labels = table.labels.iter().zip(list(stat, "labels"));
     let labels: Value = labels.map(|(name, value)| (*name, value.clone())).collect();
     Row {

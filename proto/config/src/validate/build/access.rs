@@ -1,7 +1,5 @@
 //! Users, roles and keys.
 
-use core::time::Duration;
-
 use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -13,10 +11,8 @@ use crate::schema::authority::NAME;
 use crate::valid::{Access, ApiKey, PasswordPolicy, Role, Secret, User};
 
 pub(super) fn access(authority: &Block) -> Result<Access, Problem> {
-    let (block, policy) = (
-        authority.within(&ACCESS),
-        authority.within(&PASSWORD_POLICY),
-    );
+    let block = authority.within(&ACCESS);
+    let policy = authority.within(&PASSWORD_POLICY);
     let user = |user: &Block| {
         let is_had = |role: &&Block| user.blocks(&USER_ROLE).any(|had| had.key() == role.key());
         Ok(User {
@@ -27,11 +23,11 @@ pub(super) fn access(authority: &Block) -> Result<Access, Problem> {
         })
     };
     Ok(Access {
-        users: build_all(block.blocks(&USER), user)?,
-        api_keys: build_all(block.blocks(&API_KEY), api_key)?,
+        users: block.map_blocks(&USER, user)?,
+        api_keys: block.map_blocks(&API_KEY, api_key)?,
         password_policy: PasswordPolicy {
             max_failures: policy.get(&DENY)?,
-            unlock_time: Duration::from_secs(policy.get(&UNLOCK_TIME)?),
+            unlock_time: policy.seconds(&UNLOCK_TIME)?,
         },
     })
 }
@@ -39,7 +35,7 @@ pub(super) fn access(authority: &Block) -> Result<Access, Problem> {
 fn role(block: &Block) -> Result<Role, Problem> {
     Ok(Role {
         capabilities: block.all(&CAPABILITY)?,
-        resources: build_all(block.blocks(&RESOURCE), |it| it.get(&RESOURCE_ID))?,
+        resources: block.get_each(&RESOURCE, &RESOURCE_ID)?,
     })
 }
 

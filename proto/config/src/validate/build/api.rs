@@ -1,8 +1,5 @@
 //! The API and reports.
 
-use core::time::Duration;
-
-use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::api::{
@@ -26,17 +23,17 @@ pub(super) fn api(router: &Block) -> Result<Api, Problem> {
         recovery_messages: block.get(&RECOVERY_MESSAGES)?,
         recovery_kib: block.get(&RECOVERY_SIZE)?,
         replication: block.get(&REPLICATION)?,
-        claim_wait: Duration::from_millis(block.get(&CLAIM_WAIT)?),
+        claim_wait: block.millis(&CLAIM_WAIT)?,
         recoveries_per_address: block.get(&RECOVERIES)?,
-        ping_interval: Duration::from_secs(block.get(&PING_INTERVAL)?),
-        pong_timeout: Duration::from_secs(block.get(&PONG_TIMEOUT)?),
+        ping_interval: block.seconds(&PING_INTERVAL)?,
+        pong_timeout: block.seconds(&PONG_TIMEOUT)?,
         queue_soft_kib: block.get(&QUEUE_SOFT)?,
         queue_hard_kib: block.get(&QUEUE_HARD)?,
-        recovery_ttl: Duration::from_secs(block.get(&RECOVERY_TTL)?),
-        peer_ack_timeout: Duration::from_millis(block.get(&PEER_ACK_TIMEOUT)?),
+        recovery_ttl: block.seconds(&RECOVERY_TTL)?,
+        peer_ack_timeout: block.millis(&PEER_ACK_TIMEOUT)?,
         prometheus: block.get(&PROMETHEUS)?,
-        trusted: build_all(block.blocks(&TRUSTED_PREFIX), |it| it.get(&PREFIX))?,
-        origins: build_all(block.blocks(&ALLOWED_ORIGIN), |it| it.get(&ORIGIN))?,
+        trusted: block.get_each(&TRUSTED_PREFIX, &PREFIX)?,
+        origins: block.get_each(&ALLOWED_ORIGIN, &ORIGIN)?,
     })
 }
 
@@ -49,10 +46,10 @@ pub(super) fn reports(authority: &Block) -> Result<Vec<Report>, Problem> {
             series: it.find(&GRAPH_SERIES)?,
         })
     };
-    build_all(authority.blocks(&REPORT), |it| {
+    authority.map_blocks(&REPORT, |it| {
         Ok(Report {
             name: it.get(&NAME)?,
-            graphs: build_all(it.blocks(&GRAPH), graph)?,
+            graphs: it.map_blocks(&GRAPH, graph)?,
         })
     })
 }

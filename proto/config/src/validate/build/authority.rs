@@ -21,7 +21,7 @@ use crate::valid::{
 use crate::value::Value;
 
 pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
-    let policies = build_all(block.blocks(&SERVICE_POLICY), policy)?;
+    let policies = block.map_blocks(&SERVICE_POLICY, policy)?;
     let mut services = Vec::new();
     for service in block.blocks(&SERVICE) {
         if service.get(&SERVICE_ENABLED)? {
@@ -30,17 +30,17 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
     }
     Ok(Authority {
         name: block.get(&AUTHORITY_NAME)?,
-        tenants: build_all(block.blocks(&TENANT), tenant)?,
+        tenants: block.map_blocks(&TENANT, tenant)?,
         services,
         firewall: super::firewall::firewall(block)?,
         session_types: SessionTypes {
             tcp: protocol_timeouts(&TCP_TIMEOUTS),
             udp: protocol_timeouts(&UDP_TIMEOUTS),
             icmp: protocol_timeouts(&ICMP_TIMEOUTS),
-            overrides: build_all(block.blocks(&SESSION_TYPE), session_type)?,
+            overrides: block.map_blocks(&SESSION_TYPE, session_type)?,
         },
         service_policies: policies,
-        securities: build_all(block.blocks(&SECURITY), peer::security)?,
+        securities: block.map_blocks(&SECURITY, peer::security)?,
         session_recovery: peer::recovery(block)?,
         shelves: monitoring::shelves(block)?,
         reports: super::api::reports(block)?,
@@ -66,7 +66,7 @@ fn tenant(block: &Block) -> Result<Tenant, Problem> {
     };
     Ok(Tenant {
         name: block.get(&TENANT_NAME)?,
-        members: build_all(block.blocks(&TENANT_MEMBER), member)?,
+        members: block.map_blocks(&TENANT_MEMBER, member)?,
     })
 }
 
@@ -79,12 +79,6 @@ fn policy(block: &Block) -> Result<ServicePolicy, Problem> {
 }
 
 fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem> {
-    let access = |access: &Block| {
-        Ok(AccessPolicy {
-            source: access.get(&SOURCE)?,
-            permission: access.get(&PERMISSION)?,
-        })
-    };
     let policy: Option<types::Name> = block.find(&SERVICE_POLICY_REF)?;
     let enforcement = match &policy {
         Some(name) => policies
@@ -100,16 +94,21 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
         interfaces: block.all(&crate::schema::nat::INTERFACE_ADDRESS)?,
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: transports(block)?,
-        access: build_all(block.blocks(&ACCESS_POLICY), access)?,
-        multicast_senders: build_all(
-            block.blocks(&crate::schema::multicast::SENDER_POLICY),
-            access,
-        )?,
+        access: block.map_blocks(&ACCESS_POLICY, access_policy)?,
+        multicast_senders: block
+            .map_blocks(&crate::schema::multicast::SENDER_POLICY, access_policy)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         security: block.find(&crate::schema::peer::SERVICE_SECURITY)?,
         transport_state_enforcement: enforcement
             .ok_or_else(|| block.missing(&SERVICE_POLICY_REF))?,
         policy,
+    })
+}
+
+pub(super) fn access_policy(block: &Block) -> Result<AccessPolicy, Problem> {
+    Ok(AccessPolicy {
+        source: block.get(&SOURCE)?,
+        permission: block.get(&PERMISSION)?,
     })
 }
 
@@ -119,7 +118,7 @@ fn default_enforcement() -> Option<TransportStateEnforcement> {
 }
 
 pub(super) fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
-    let mut all = build_all(block.blocks(&TRANSPORT), transport)?;
+    let mut all = block.map_blocks(&TRANSPORT, transport)?;
     for entry in block.blocks(&IP_PROTOCOL) {
         all.push(Transport {
             protocol: TransportProtocol::Other(entry.get(&PROTOCOL_NUMBER)?),
@@ -137,7 +136,7 @@ fn transport(block: &Block) -> Result<Transport, Problem> {
     };
     Ok(Transport {
         protocol: block.get(&PROTOCOL)?,
-        ports: build_all(block.blocks(&PORT_RANGE), range)?,
+        ports: block.map_blocks(&PORT_RANGE, range)?,
     })
 }
 
@@ -145,8 +144,8 @@ fn session_type(block: &Block) -> Result<SessionType, Problem> {
     Ok(SessionType {
         name: block.get(&NAME)?,
         timeouts: Timeouts {
-            idle: Duration::from_millis(block.get(&TIMEOUT)?),
-            initial: Duration::from_millis(block.get(&INITIAL_TIMEOUT)?),
+            idle: block.millis(&TIMEOUT)?,
+            initial: block.millis(&INITIAL_TIMEOUT)?,
         },
         transports: transports(block)?,
     })

@@ -1,8 +1,5 @@
 //! Builds firewall rules, assertions and sets.
 
-use core::time::Duration;
-
-use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::DESCRIPTION;
@@ -26,7 +23,7 @@ pub(super) fn firewall(authority: &Block) -> Result<Firewall, Problem> {
     rules.sort_by_key(|it| it.number);
     Ok(Firewall {
         rules,
-        assertions: build_all(firewall.blocks(&ASSERTION), |block| {
+        assertions: firewall.map_blocks(&ASSERTION, |block| {
             Ok(Assertion {
                 name: block.get(&NAME)?,
                 description: block.find(&DESCRIPTION)?,
@@ -34,8 +31,8 @@ pub(super) fn firewall(authority: &Block) -> Result<Firewall, Problem> {
                 reaches: block.get(&REACHES)?,
             })
         })?,
-        address_sets: build_all(authority.blocks(&ADDRESS_SET), address_set)?,
-        port_sets: build_all(authority.blocks(&PORT_SET), |block| {
+        address_sets: authority.map_blocks(&ADDRESS_SET, address_set)?,
+        port_sets: authority.map_blocks(&PORT_SET, |block| {
             Ok(PortSet {
                 name: block.get(&NAME)?,
                 ports: block.all(&SET_PORT)?,
@@ -80,6 +77,6 @@ fn address_set(block: &Block) -> Result<AddressSet, Problem> {
             .map(|it| it.trim_end_matches('.').to_ascii_lowercase())
             .collect(),
         url: block.find(&SET_URL)?,
-        refresh_interval: Duration::from_secs(block.get(&REFRESH_INTERVAL)?),
+        refresh_interval: block.seconds(&REFRESH_INTERVAL)?,
     })
 }

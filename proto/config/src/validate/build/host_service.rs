@@ -1,21 +1,15 @@
 //! Builds the host services of a network-interface.
 
-use super::authority::{build_all, transports};
+use super::authority::{access_policy, build_all, transports};
 use crate::candidate::Block;
 use crate::keyword;
 use crate::problem::Problem;
-use crate::schema::authority::{ACCESS_POLICY, PERMISSION, SOURCE};
+use crate::schema::authority::ACCESS_POLICY;
 use crate::schema::host_service::HOST_SERVICE_ENABLED;
-use crate::valid::{AccessPolicy, HostService};
+use crate::valid::HostService;
 use crate::validate::host_service::entries;
 
 pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Problem> {
-    let policy = |block: &Block| {
-        Ok(AccessPolicy {
-            source: block.get(&SOURCE)?,
-            permission: block.get(&PERMISSION)?,
-        })
-    };
     let mut services = Vec::new();
     for (address, block) in entries(interface) {
         let Some(kind) = keyword::value(block.key()) else {
@@ -24,7 +18,10 @@ pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Probl
         let is_enabled: bool = block.get(&HOST_SERVICE_ENABLED)?;
         // A disabled entry of an address closes what the interface's entry opens.
         if is_enabled || address.is_some() {
-            let access = build_all(block.blocks(&ACCESS_POLICY).filter(|_| is_enabled), policy)?;
+            let access = build_all(
+                block.blocks(&ACCESS_POLICY).filter(|_| is_enabled),
+                access_policy,
+            )?;
             services.push(HostService {
                 kind,
                 address,

@@ -1,7 +1,5 @@
 //! Ports, virtual routers, addresses.
 
-use core::time::Duration;
-
 use types::{Giid, InterfaceAddress, VlanId, Vrid};
 
 use super::authority::build_all;
@@ -39,7 +37,7 @@ pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Probl
         shared_phys_address: block.find(&SHARED_PHYS_ADDRESS)?,
         vrrp: device.vrrp.map(vrrp).transpose()?,
         unicast_peers: build_all(peers, |peer| peer.get(&PEER_ADDRESS))?,
-        network_interfaces: build_all(block.blocks(&NETWORK_INTERFACE), network_interface)?,
+        network_interfaces: block.map_blocks(&NETWORK_INTERFACE, network_interface)?,
     })
 }
 
@@ -48,10 +46,10 @@ fn vrrp(block: &Block) -> Result<Vrrp, Problem> {
         vrid: Vrid::new(block.get(&VRID)?).ok_or_else(|| block.missing(&VRID))?,
         vlan: block.find(&VRRP_VLAN)?.map(VlanId),
         priority: block.get(&PRIORITY)?,
-        interval: Duration::from_millis(block.get(&ADVERTISEMENT_INTERVAL)?),
+        interval: block.millis(&ADVERTISEMENT_INTERVAL)?,
         preempt: block.get(&PREEMPT)?,
         use_physical_address: block.get(&USE_PHYSICAL_ADDRESS)?,
-        max_garp_interval: Duration::from_secs(block.get(&MAX_GARP_INTERVAL)?),
+        max_garp_interval: block.seconds(&MAX_GARP_INTERVAL)?,
         use_uptime_tiebreaker: block.get(&USE_UPTIME_TIEBREAKER)?,
         accept_mode: block.get(&ACCEPT_MODE)?,
     })
@@ -69,11 +67,11 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         tenant: block.find(&INTERFACE_TENANT)?,
         host_services: super::host_service::host_services(block)?,
         router_advertisement: super::router_advertisement::settings(block)?,
-        neighborhoods: build_all(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,
+        neighborhoods: block.get_each(&NEIGHBORHOOD, &NAME)?,
         source_nat: block.get(&SOURCE_NAT)?,
         egress_pool: block.find(&crate::schema::nat::EGRESS_POOL)?,
         bidirectional_nat: super::nat::mappings(block)?,
-        addresses: build_all(block.blocks(&ADDRESS), address)?,
+        addresses: block.map_blocks(&ADDRESS, address)?,
     })
 }
 

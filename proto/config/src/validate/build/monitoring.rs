@@ -1,11 +1,8 @@
 //! Thresholds, shelves, retention.
 
-use core::time::Duration;
-
 use types::alarm::Thresholds;
 use types::retention::Retention;
 
-use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::alarm::{
@@ -24,9 +21,9 @@ pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring
     let profile = router.within(&THRESHOLD_PROFILE);
     let session_processing = Thresholds {
         trigger_percent: profile.get(&TRIGGER_THRESHOLD)?,
-        trigger_window: Duration::from_secs(profile.get(&TRIGGER_WINDOW)?),
+        trigger_window: profile.seconds(&TRIGGER_WINDOW)?,
         clear_percent: profile.get(&CLEAR_THRESHOLD)?,
-        clear_window: Duration::from_secs(profile.get(&CLEAR_WINDOW)?),
+        clear_window: profile.seconds(&CLEAR_WINDOW)?,
     };
     let metrics = router.within(&SYSTEM).within(&METRICS);
     let mut retention = Vec::new();
@@ -48,9 +45,7 @@ pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring
             ..session_processing
         },
         retention,
-        profiles: build_all(metrics.blocks(&PROFILE), |used| {
-            retained_profile(authority, used)
-        })?,
+        profiles: metrics.map_blocks(&PROFILE, |used| retained_profile(authority, used))?,
     })
 }
 
@@ -63,13 +58,13 @@ fn retained_profile(authority: &Block, used: &Block) -> Result<RetainedProfile, 
     Ok(RetainedProfile {
         name: profile.get(&NAME)?,
         retention: used.get(&PROFILE_RETENTION)?,
-        metrics: build_all(profile.blocks(&METRIC), metric)?,
-        filters: build_all(profile.blocks(&FILTER), filter)?,
+        metrics: profile.map_blocks(&METRIC, metric)?,
+        filters: profile.map_blocks(&FILTER, filter)?,
     })
 }
 
 pub(super) fn shelves(authority: &Block) -> Result<Vec<Shelf>, Problem> {
-    build_all(authority.within(&SHELVING).blocks(&SHELF), |shelf| {
+    authority.within(&SHELVING).map_blocks(&SHELF, |shelf| {
         Ok(Shelf {
             name: shelf.get(&NAME)?,
             category: shelf.find(&CATEGORY)?,

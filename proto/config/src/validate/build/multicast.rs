@@ -1,10 +1,7 @@
 //! IGMP, MLD and PIM.
 
-use core::time::Duration;
-
 use types::Giid;
 
-use super::authority::build_all;
 use super::router::reference;
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -38,7 +35,7 @@ pub(super) fn membership_interfaces(
                 is_ipv6,
                 is_legacy: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
                 is_upstream: entry.get(&schema::UPSTREAM)?,
-                query_interval: Duration::from_secs(entry.get(&schema::QUERY_INTERVAL)?),
+                query_interval: entry.seconds(&schema::QUERY_INTERVAL)?,
             });
         }
     }
@@ -50,7 +47,7 @@ pub(super) fn pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, P
         return Ok(None);
     };
     Ok(Some(Pim {
-        interfaces: build_all(block.blocks(&schema::PIM_INTERFACE), |entry| {
+        interfaces: block.map_blocks(&schema::PIM_INTERFACE, |entry| {
             Ok(PimInterface {
                 giid: giid(router, entry)?,
                 is_passive: entry.get(&schema::PASSIVE)?,
@@ -58,13 +55,11 @@ pub(super) fn pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, P
                 dr_priority: entry.get(&schema::DR_PRIORITY)?,
             })
         })?,
-        rendezvous_points: build_all(block.blocks(&schema::RP), |it| {
+        rendezvous_points: block.map_blocks(&schema::RP, |it| {
             Ok((it.get(&schema::GROUP_RANGE)?, it.get(&schema::RP_ADDRESS)?))
         })?,
-        ssm_ranges: build_all(block.blocks(&schema::SSM_RANGE), |it| {
-            it.get(&schema::GROUP_RANGE)
-        })?,
-        restart_time: Duration::from_secs(block.get(&schema::RESTART_TIME)?),
+        ssm_ranges: block.get_each(&schema::SSM_RANGE, &schema::GROUP_RANGE)?,
+        restart_time: block.seconds(&schema::RESTART_TIME)?,
     }))
 }
 

@@ -1,6 +1,5 @@
 //! Builds source NAT pools and 1:1 mappings.
 
-use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::nat as schema;
@@ -14,16 +13,16 @@ pub(super) fn pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
             tenants: entry.all(&schema::POOL_TENANT)?,
         })
     };
-    build_all(router.blocks(&schema::NAT_POOL), |pool| {
+    router.map_blocks(&schema::NAT_POOL, |pool| {
         Ok(NatPool {
             name: pool.key().into(),
-            entries: build_all(pool.blocks(&schema::ADDRESS_POOL), entry)?,
+            entries: pool.map_blocks(&schema::ADDRESS_POOL, entry)?,
         })
     })
 }
 
 pub(super) fn mappings(interface: &Block) -> Result<Vec<BidirectionalNat>, Problem> {
-    build_all(interface.blocks(&schema::BIDIRECTIONAL_NAT), |block| {
+    interface.map_blocks(&schema::BIDIRECTIONAL_NAT, |block| {
         Ok(BidirectionalNat {
             local: block.get(&schema::LOCAL_IP)?,
             remote: block.get(&schema::REMOTE_IP)?,

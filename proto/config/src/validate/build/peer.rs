@@ -1,8 +1,5 @@
 //! Builds security policies, adjacencies and path policies.
 
-use core::time::Duration;
-
-use super::authority::build_all;
 use crate::candidate::Block;
 use crate::keyword::{HmacMode, RecoveryMode};
 use crate::problem::Problem;
@@ -15,7 +12,7 @@ use crate::value::Percentage;
 
 pub(super) fn security(block: &Block) -> Result<Security, Problem> {
     let key = |key: &Block| Ok((key.get(&schema::KEY_ID)?, Secret(key.get(&schema::SECRET)?)));
-    let mut keys: Vec<(u32, _)> = build_all(block.blocks(&schema::KEY), key)?;
+    let mut keys: Vec<(u32, _)> = block.map_blocks(&schema::KEY, key)?;
     let sends = block.find(&schema::SEND_KEY)?;
     keys.sort_by_key(|(id, _)| (Some(*id) != sends, *id));
     Ok(Security {
@@ -28,7 +25,7 @@ pub(super) fn security(block: &Block) -> Result<Security, Problem> {
 
 pub(super) fn recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
     let block = authority.within(&schema::SESSION_RECOVERY);
-    let timeout = Duration::from_secs(block.get(&schema::INACTIVITY_TIMEOUT)?);
+    let timeout = block.seconds(&schema::INACTIVITY_TIMEOUT)?;
     Ok(match block.get(&schema::RECOVERY_MODE)? {
         RecoveryMode::PacketBased => SessionRecovery::PacketBased,
         RecoveryMode::InactivityBased => SessionRecovery::InactivityBased(timeout),
@@ -38,8 +35,8 @@ pub(super) fn recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
 
 pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
     let limits = PathLimits {
-        latency: Duration::from_millis(policy.get(&schema::MAX_LATENCY)?),
-        jitter: Duration::from_millis(policy.get(&schema::MAX_JITTER)?),
+        latency: policy.millis(&schema::MAX_LATENCY)?,
+        jitter: policy.millis(&schema::MAX_JITTER)?,
         loss: policy.get::<Percentage>(&schema::MAX_LOSS)?.0,
         best_effort: policy.get(&schema::BEST_EFFORT)?,
     };
@@ -53,7 +50,7 @@ pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
         limits: policy
             .get::<bool>(&schema::PATH_QUALITY_FILTER)?
             .then_some(limits),
-        vectors: build_all(policy.blocks(&schema::VECTOR_COST), vector)?,
+        vectors: policy.map_blocks(&schema::VECTOR_COST, vector)?,
     })
 }
 
@@ -86,14 +83,14 @@ fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<A
         cost: path.block.get(&schema::COST)?,
         ports: ports.get(&schema::FIRST_WAYPOINT_PORT)?..=ports.get(&schema::LAST_WAYPOINT_PORT)?,
         max_waypoints: path.block.get(&schema::MAX_WAYPOINTS)?,
-        nat_keepalive: Duration::from_secs(path.block.get(&schema::NAT_KEEPALIVE)?),
+        nat_keepalive: path.block.seconds(&schema::NAT_KEEPALIVE)?,
         bfd: Bfd {
-            desired_tx_interval: Duration::from_millis(bfd.get(&schema::PATH_TX_INTERVAL)?),
-            required_min_rx_interval: Duration::from_millis(bfd.get(&schema::PATH_RX_INTERVAL)?),
+            desired_tx_interval: bfd.millis(&schema::PATH_TX_INTERVAL)?,
+            required_min_rx_interval: bfd.millis(&schema::PATH_RX_INTERVAL)?,
             multiplier: bfd.get(&schema::PATH_MULTIPLIER)?,
         },
-        hold_down: Duration::from_secs(bfd.get(&schema::HOLD_DOWN_TIME)?),
-        link_test_interval: Duration::from_secs(bfd.get(&schema::LINK_TEST_INTERVAL)?),
+        hold_down: bfd.seconds(&schema::HOLD_DOWN_TIME)?,
+        link_test_interval: bfd.seconds(&schema::LINK_TEST_INTERVAL)?,
         link_test_length: bfd.get(&schema::LINK_TEST_LENGTH)?,
     })
 }

@@ -1,6 +1,5 @@
 //! Routers: redundancy, routes, nodes.
 
-use core::time::Duration;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -63,7 +62,7 @@ pub(super) fn router<'a>(
         session_limits: super::sessions::limits(block)?,
         dns_timeout: super::sessions::dns_timeout(block)?,
         resolvers: block.within(&DNS).all(&DNS_SERVER)?,
-        redundancy_groups: build_all(block.blocks(&REDUNDANCY_GROUP), group)?,
+        redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, group)?,
         service_routes: build_all(routes, |route| service_route(view, route))?,
         nat_pools: super::nat::pools(block)?,
         static_routes: build_all(static_routes, |route| static_route(view, route))?,
@@ -96,8 +95,8 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
     };
     Ok(RedundancyGroup {
         name: block.get(&NAME)?,
-        members: build_all(block.blocks(&MEMBER), member)?,
-        tracked: build_all(block.blocks(&TRACK), tracked)?,
+        members: block.map_blocks(&MEMBER, member)?,
+        tracked: block.map_blocks(&TRACK, tracked)?,
         bfd: block.block(&INTER_NODE_BFD).map(bfd).transpose()?.flatten(),
         conditions: conditions(block)?,
         revert: block.block(&REVERT).map(revert).transpose()?,
@@ -129,7 +128,7 @@ fn conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
 fn revert(block: &Block) -> Result<Revert, Problem> {
     Ok(Revert {
         policy: block.get(&REVERT_POLICY)?,
-        hold_time: Duration::from_secs(block.get(&HOLD_TIME)?),
+        hold_time: block.seconds(&HOLD_TIME)?,
         window_start: block.get(&WINDOW_START)?,
         window_hours: block.get(&WINDOW_HOURS)?,
     })
@@ -137,8 +136,8 @@ fn revert(block: &Block) -> Result<Revert, Problem> {
 
 fn bfd(block: &Block) -> Result<Option<Bfd>, Problem> {
     let bfd = Bfd {
-        desired_tx_interval: Duration::from_millis(block.get(&DESIRED_TX_INTERVAL)?),
-        required_min_rx_interval: Duration::from_millis(block.get(&REQUIRED_MIN_RX_INTERVAL)?),
+        desired_tx_interval: block.millis(&DESIRED_TX_INTERVAL)?,
+        required_min_rx_interval: block.millis(&REQUIRED_MIN_RX_INTERVAL)?,
         multiplier: block.get(&MULTIPLIER)?,
     };
     let enabled: bool = block.get(&BFD_ENABLED)?;
@@ -172,13 +171,9 @@ fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRout
     {
         Delivery::LearnedRoutes
     } else if block.block(&ROUTE_PEER).is_some() {
-        Delivery::Peers(build_all(block.blocks(&ROUTE_PEER), |it| {
-            it.get(&PEER_NAME)
-        })?)
+        Delivery::Peers(block.get_each(&ROUTE_PEER, &PEER_NAME)?)
     } else {
-        Delivery::NextHops(build_all(block.blocks(&NEXT_HOP), |hop| {
-            next_hop(router, hop)
-        })?)
+        Delivery::NextHops(block.map_blocks(&NEXT_HOP, |hop| next_hop(router, hop))?)
     };
     Ok(ServiceRoute {
         name: block.get(&NAME)?,
@@ -234,7 +229,7 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
     } else {
         let via =
             |hop| reference(router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?);
-        StaticTarget::OnLink(build_all(block.blocks(&NEXT_HOP_INTERFACE), via)?)
+        StaticTarget::OnLink(block.map_blocks(&NEXT_HOP_INTERFACE, via)?)
     };
     Ok(StaticRoute {
         prefix: block.get(&DESTINATION_PREFIX)?,

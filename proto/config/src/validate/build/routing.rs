@@ -1,10 +1,7 @@
 //! Routing protocols.
 
-use core::time::Duration;
-
 use ipnet::IpNet;
 
-use super::authority::build_all;
 use super::router::reference;
 use crate::candidate::Block;
 use crate::keyword::OspfAuthenticationType;
@@ -36,20 +33,18 @@ pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Proble
     let bgp = routing.block(&bgp::BGP).map(|block| bgp(routing, block));
     Ok(Some(Protocols {
         router_id: routing.get(&ROUTER_ID)?,
-        loopbacks: build_all(routing.blocks(&LOOPBACK), |it| it.get(&LOOPBACK_ADDRESS))?,
+        loopbacks: routing.get_each(&LOOPBACK, &LOOPBACK_ADDRESS)?,
         placement: ha.get(&PREFER)?,
-        hold_fib_time: Duration::from_secs(ha.get(&HOLD_FIB_TIME)?),
+        hold_fib_time: ha.seconds(&HOLD_FIB_TIME)?,
         pim: super::multicast::pim(router, routing)?,
         bgp: bgp.transpose()?,
-        ospf: build_all(routing.blocks(&ospf::OSPF), |block| ospf(router, block))?,
+        ospf: routing.map_blocks(&ospf::OSPF, |block| ospf(router, block))?,
     }))
 }
 
 fn bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
-    let (timers, restart) = (
-        block.within(&bgp::TIMERS),
-        block.within(&bgp::GRACEFUL_RESTART),
-    );
+    let timers = block.within(&bgp::TIMERS);
+    let restart = block.within(&bgp::GRACEFUL_RESTART);
     Ok(Bgp {
         local_as: block.get(&bgp::LOCAL_AS)?,
         maximum_paths: block.get(&bgp::MAXIMUM_PATHS)?,
@@ -58,12 +53,10 @@ fn bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
         restart: restart.get(&bgp::RESTART_MODE)?,
         restart_time_s: restart.get(&bgp::RESTART_TIME)?,
         stale_routes_time_s: restart.get(&bgp::STALE_ROUTES_TIME)?,
-        networks: build_all(block.blocks(&bgp::NETWORK), |it| it.get(&policy::PREFIX))?,
+        networks: block.get_each(&bgp::NETWORK, &policy::PREFIX)?,
         redistribute: redistributed(routing, block)?,
         standby: attributes(block.within(&bgp::STANDBY))?,
-        neighbors: build_all(block.blocks(&bgp::NEIGHBOR), |it| {
-            neighbor(routing, block, it)
-        })?,
+        neighbors: block.map_blocks(&bgp::NEIGHBOR, |it| neighbor(routing, block, it))?,
     })
 }
 
@@ -79,10 +72,8 @@ fn named_policy(
 }
 
 fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeighbor, Problem> {
-    let (timers, defaults) = (
-        block.within(&bgp::NEIGHBOR_TIMERS),
-        protocol.within(&bgp::TIMERS),
-    );
+    let timers = block.within(&bgp::NEIGHBOR_TIMERS);
+    let defaults = protocol.within(&bgp::TIMERS);
     let hold_time_s: u16 = timers
         .find(&bgp::NEIGHBOR_HOLD_TIME)?
         .unwrap_or(defaults.get(&bgp::HOLD_TIME)?);
@@ -99,7 +90,7 @@ fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeigh
         .blocks(&LOOPBACK)
         .find(|it| Some(it.key()) == source.as_deref());
     let bfd = |bfd: &Block| -> Result<_, Problem> {
-        let interval = Duration::from_millis(bfd.get(&bgp::BFD_INTERVAL)?);
+        let interval = bfd.millis(&bgp::BFD_INTERVAL)?;
         Ok((interval, bfd.get(&bgp::BFD_MULTIPLIER)?))
     };
     Ok(BgpNeighbor {
@@ -133,11 +124,11 @@ fn statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
             block.find(&policy::UP_TO)?.unwrap_or(prefix.prefix_len()),
         ))
     };
-    let mut statements = build_all(policy.blocks(&policy::STATEMENT), |block| {
+    let mut statements = policy.map_blocks(&policy::STATEMENT, |block| {
         Ok(Statement {
             sequence: block.get(&policy::SEQUENCE)?,
             permission: block.get(&policy::ACTION)?,
-            prefixes: build_all(block.blocks(&policy::MATCH), matched)?,
+            prefixes: block.map_blocks(&policy::MATCH, matched)?,
             communities: block.all(&policy::MATCH_COMMUNITY)?,
             as_paths: block.all(&policy::MATCH_AS_PATH)?,
             added_communities: block.within(&policy::SET).all(&policy::ADD_COMMUNITY)?,
@@ -157,7 +148,7 @@ fn attributes(block: &Block) -> Result<Attributes, Problem> {
 }
 
 fn redistributed(routing: &Block, block: &Block) -> Result<Vec<Redistribution>, Problem> {
-    build_all(block.blocks(&REDISTRIBUTE), |entry| {
+    block.map_blocks(&REDISTRIBUTE, |entry| {
         Ok(Redistribution {
             source: entry.get(&SOURCE)?,
             policy: named_policy(routing, entry, &REDISTRIBUTE_POLICY)?,
@@ -172,8 +163,8 @@ fn authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
             OspfAuthentication::Simple(interface.get(&ospf::PASSWORD)?)
         }
         OspfAuthenticationType::Md5 => {
-            let keys: Vec<(u8, String)> =
-                build_all(interface.blocks(&ospf::MESSAGE_DIGEST_KEY), |key| {
+            let keys: Vec<(u8, String)> = interface
+                .map_blocks(&ospf::MESSAGE_DIGEST_KEY, |key| {
                     Ok((key.get(&ospf::KEY_ID)?, key.get(&ospf::KEY_VALUE)?))
                 })?;
             OspfAuthentication::Md5(keys.into_iter().collect())
@@ -182,10 +173,8 @@ fn authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
 }
 
 fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
-    let (routing, restart) = (
-        router.block.within(&ROUTING),
-        block.within(&ospf::GRACEFUL_RESTART),
-    );
+    let routing = router.block.within(&ROUTING);
+    let restart = block.within(&ospf::GRACEFUL_RESTART);
     let mut interfaces = Vec::new();
     for area in block.blocks(&ospf::AREA) {
         for entry in area.blocks(&ospf::INTERFACE) {

@@ -1,7 +1,5 @@
 //! Builds the ranks, NAT targets and probes of service-routes.
 
-use core::time::Duration;
-
 use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -25,7 +23,7 @@ pub(super) fn options(router: &Block, route: &Block) -> Result<RouteOptions, Pro
 }
 
 fn is_enabled(block: &Block) -> bool {
-    block.peek(&schema::PROBING_ENABLED) == Some(true)
+    block.is_true(&schema::PROBING_ENABLED)
 }
 
 fn reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> {
@@ -43,7 +41,7 @@ fn reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> 
     };
     Ok(Reachability {
         is_enforced: block.get(&schema::ENFORCEMENT)?,
-        hold_down: Duration::from_secs(block.get(&schema::HOLD_DOWN)?),
+        hold_down: block.seconds(&schema::HOLD_DOWN)?,
         probes: build_all(
             block.blocks(&schema::PROBE).filter(|it| is_enabled(it)),
             profile,

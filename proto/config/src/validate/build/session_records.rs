@@ -1,7 +1,6 @@
 //! Builds the settings of session records.
 
 use core::net::SocketAddr;
-use core::time::Duration;
 
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -15,20 +14,14 @@ use crate::valid::{RecordCollector, RecordFormat, SessionRecords};
 
 pub(super) fn session_records(authority: &Block) -> Result<SessionRecords, Problem> {
     let ipfix = authority.blocks(&IPFIX_COLLECTOR).map(|it| {
-        let refresh = Duration::from_secs(it.get(&TEMPLATE_REFRESH)?);
-        collector(
-            it,
-            [&IPFIX_PORT, &IPFIX_PROTOCOL],
-            RecordFormat::Ipfix(refresh),
-        )
+        let refresh = it.seconds(&TEMPLATE_REFRESH)?;
+        let format = RecordFormat::Ipfix(refresh);
+        collector(it, [&IPFIX_PORT, &IPFIX_PROTOCOL], format)
     });
     let syslog = authority.blocks(&SYSLOG_COLLECTOR).map(|it| {
         let Facility(code) = it.get(&FACILITY)?;
-        collector(
-            it,
-            [&SYSLOG_PORT, &SYSLOG_PROTOCOL],
-            RecordFormat::Syslog(code),
-        )
+        let format = RecordFormat::Syslog(code);
+        collector(it, [&SYSLOG_PORT, &SYSLOG_PROTOCOL], format)
     });
     let settings = authority.within(&SESSION_RECORDS);
     Ok(SessionRecords {

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::metrics::SYSTEM;
@@ -26,10 +25,10 @@ pub(super) fn collector(router: &Block) -> Result<Option<Collector>, Problem> {
         ca_file: explicit(block, &schema::CA_FILE)?,
         certificate_file: block.find(&schema::CERTIFICATE_FILE)?,
         key_file: block.find(&schema::KEY_FILE)?,
-        headers: build_all(block.blocks(&schema::HEADER), |it| {
+        headers: block.map_blocks(&schema::HEADER, |it| {
             Ok((it.key().to_owned(), Secret(it.get(&schema::HEADER_SECRET)?)))
         })?,
-        attributes: build_all(block.blocks(&schema::ATTRIBUTE), |it| {
+        attributes: block.map_blocks(&schema::ATTRIBUTE, |it| {
             Ok((it.key().to_owned(), it.get(&schema::ATTRIBUTE_VALUE)?))
         })?,
     }))

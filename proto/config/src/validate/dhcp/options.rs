@@ -64,26 +64,17 @@ pub(super) fn check(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
 
 pub(super) fn check_count(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if block.words(leaf).count() > MAX_SERVERS {
-        findings.error(block.leaf_problem(
-            leaf,
-            format!("it has more than {MAX_SERVERS} values"),
-            "remove some",
-        ));
+        let reason = format!("it has more than {MAX_SERVERS} values");
+        findings.error(block.leaf_problem(leaf, reason, "remove some"));
     }
 }
 
 pub(super) fn check_ipv4(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-    if let Some(ip) = block
-        .all::<IpAddr>(leaf)
-        .unwrap_or_default()
-        .iter()
-        .find(|ip| ip.is_ipv6() || ip.is_unspecified())
-    {
-        findings.error(block.leaf_problem(
-            leaf,
-            format!("{ip} is not the IPv4 address of a host"),
-            "type one such as 192.0.2.53",
-        ));
+    let is_unusable = |ip: &IpAddr| ip.is_ipv6() || ip.is_unspecified();
+    if let Some(ip) = block.peek_all(leaf).into_iter().find(is_unusable) {
+        let reason = format!("{ip} is not the IPv4 address of a host");
+        let next_step = "type one such as 192.0.2.53";
+        findings.error(block.leaf_problem(leaf, reason, next_step));
     }
 }
 
@@ -94,17 +85,10 @@ pub(super) fn check_on_link(
     findings: &mut Findings,
 ) {
     let is_host = |ip: &IpAddr| matches!(ip, IpAddr::V4(ip) if subnet.network() < *ip && *ip < subnet.broadcast());
-    if let Some(ip) = block
-        .all(leaf)
-        .unwrap_or_default()
-        .iter()
-        .find(|ip| !is_host(ip))
-    {
-        findings.error(block.leaf_problem(
-            leaf,
-            format!("{ip} is not a host address of {}", subnet.trunc()),
-            "type an address of that subnet",
-        ));
+    if let Some(ip) = block.peek_all(leaf).iter().find(|ip| !is_host(ip)) {
+        let reason = format!("{ip} is not a host address of {}", subnet.trunc());
+        let next_step = "type an address of that subnet";
+        findings.error(block.leaf_problem(leaf, reason, next_step));
     }
 }
 

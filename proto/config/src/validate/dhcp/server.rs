@@ -98,11 +98,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             else {
                 continue;
             };
-            if entry
-                .block(&ADDRESS_POOL)
-                .or(entry.block(&STATIC_ASSIGNMENT))
-                .is_none()
-            {
+            if entry.block(&ADDRESS_POOL).is_none() && entry.block(&STATIC_ASSIGNMENT).is_none() {
                 findings.error(entry.block_problem(
                     "it has no address to lease",
                     "add an address-pool or a static-assignment",
@@ -112,13 +108,8 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             check_assignments(entry, subnet, &reserved, findings);
             total += check_pools(entry, subnet, &reserved, findings);
             let is_too_long = |it: DhcpOptions| {
-                it.routes.len() > MAX_ROUTES
-                    || it
-                        .custom
-                        .values()
-                        .map(|value| value.len() + 2)
-                        .sum::<usize>()
-                        > MAX_CUSTOM_BYTES
+                let custom_bytes: usize = it.custom.values().map(|value| value.len() + 2).sum();
+                it.routes.len() > MAX_ROUTES || custom_bytes > MAX_CUSTOM_BYTES
             };
             if build(address, entry).is_ok_and(|server| server.scopes().any(is_too_long)) {
                 findings.error(entry.block_problem(format!("a client would get more than {MAX_ROUTES} routes or {MAX_CUSTOM_BYTES} bytes of custom options"), "remove some"));
@@ -152,25 +143,18 @@ fn check_pools(
             continue;
         };
         if last < first {
-            findings.error(pool.leaf_problem(
-                &END_ADDRESS,
-                "it is below the start-address",
-                "swap the two",
-            ));
+            let reason = "it is below the start-address";
+            findings.error(pool.leaf_problem(&END_ADDRESS, reason, "swap the two"));
         } else if let Some(ip) = reserved.range(IpAddr::V4(first)..=IpAddr::V4(last)).next() {
-            findings.error(pool.block_problem(
-                format!("it contains {ip}, an address of the router or a gateway"),
-                "shorten or split the pool",
-            ));
+            let reason = format!("it contains {ip}, an address of the router or a gateway");
+            findings.error(pool.block_problem(reason, "shorten or split the pool"));
         } else if let Some((other, _)) = ranges
             .range(..=last)
             .next_back()
             .filter(|(_, end)| **end >= first)
         {
-            findings.error(pool.block_problem(
-                format!("it overlaps address-pool {other}"),
-                "shorten one of the two",
-            ));
+            let reason = format!("it overlaps address-pool {other}");
+            findings.error(pool.block_problem(reason, "shorten one of the two"));
         } else if subnet.contains(&first) && subnet.contains(&last) {
             ranges.insert(first, last);
         }
@@ -188,21 +172,16 @@ fn check_assignments(
     findings: &mut Findings,
 ) {
     let (mut addresses, mut hosts) = (BTreeSet::new(), BTreeMap::new());
-    for block in entry
-        .blocks(&ADDRESS_POOL)
-        .chain([entry])
-        .flat_map(|it| it.blocks(&STATIC_ASSIGNMENT))
-    {
+    let parents = entry.blocks(&ADDRESS_POOL).chain([entry]);
+    for block in parents.flat_map(|it| it.blocks(&STATIC_ASSIGNMENT)) {
         options::check(block, subnet, findings);
         options::check_on_link(block, &ASSIGNED_ADDRESS, subnet, findings);
         if block
             .peek::<IpAddr>(&ASSIGNED_ADDRESS)
             .is_some_and(|ip| reserved.contains(&ip) || !addresses.insert(ip))
         {
-            findings.error(block.block_problem(
-                "the router, a gateway or another assignment has this address",
-                "choose a free address",
-            ));
+            let reason = "the router, a gateway or another assignment has this address";
+            findings.error(block.block_problem(reason, "choose a free address"));
         }
         match host(block).map(|host| hosts.insert(host, block.key())) {
             Ok(None) => {}

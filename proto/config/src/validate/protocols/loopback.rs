@@ -29,11 +29,7 @@ pub(super) fn check(
                 "it is not a routable host address",
                 "type a unicast address",
             )
-        } else if !used.insert(address)
-            || router
-                .interfaces()
-                .any(|it| it.subnet_of(address).is_some())
-        {
+        } else if !used.insert(address) || router.is_on_link(address) {
             (
                 "it belongs to a connected subnet, a neighbor or another loopback",
                 "type an unused address",
@@ -60,11 +56,8 @@ fn check_source(routing: &Block, neighbor: &Block, findings: &mut Findings) {
     };
     let Some(loopback) = routing.blocks(&LOOPBACK).find(|it| it.key() == name) else {
         return findings.error_with(|| {
-            local.unknown_reference(
-                &bgp::ROUTING_INTERFACE,
-                "routing interface",
-                routing.blocks(&LOOPBACK).map(Block::key),
-            )
+            let known = routing.blocks(&LOOPBACK).map(Block::key);
+            local.unknown_reference(&bgp::ROUTING_INTERFACE, "routing interface", known)
         });
     };
     let ends = loopback

@@ -18,11 +18,8 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
         if block.peek(leaf).is_some_and(|secret: String| {
             secret.len() > limit && secret != crate::secrets::placeholder(leaf)
         }) {
-            findings.error(block.leaf_problem(
-                leaf,
-                format!("it has more than {limit} characters"),
-                "type a shorter secret",
-            ));
+            let reason = format!("it has more than {limit} characters");
+            findings.error(block.leaf_problem(leaf, reason, "type a shorter secret"));
         }
     }
     let (has_password, has_key) = (interface.has(&ospf::PASSWORD), keys().next().is_some());
@@ -51,18 +48,14 @@ pub(super) fn check_restart(router: &Block, protocol: &Block, findings: &mut Fin
         .blocks(&ospf::AREA)
         .flat_map(|it| it.blocks(&ospf::INTERFACE));
     if period >= router.within(&HA).within(&HA_ROUTING).peek(&HOLD_FIB_TIME) {
-        findings.warning(restart.leaf_problem(
-            &ospf::RESTART_TIME,
-            "held routes may expire before the restart ends",
-            "make it shorter than ha routing hold-fib-time",
-        ));
+        let reason = "held routes may expire before the restart ends";
+        let next_step = "make it shorter than ha routing hold-fib-time";
+        findings.warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
     } else if interfaces
         .any(|it| it.peek(&ospf::PASSIVE) == Some(false) && period <= it.peek(&ospf::DEAD_INTERVAL))
     {
-        findings.warning(restart.leaf_problem(
-            &ospf::RESTART_TIME,
-            "an adjacency may need a whole dead-interval to return",
-            "type at least twice the dead-interval",
-        ));
+        let reason = "an adjacency may need a whole dead-interval to return";
+        let next_step = "type at least twice the dead-interval";
+        findings.warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
     }
 }

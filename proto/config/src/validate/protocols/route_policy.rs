@@ -20,10 +20,8 @@ const AS_PATH_SYNTAX: &str = r"^(?:[$^|(]|(?:[0-9._)]|\[\^?(?:[0-9](?:-[0-9])?)+
 const MAX_COMMUNITIES: usize = 32;
 
 pub(super) fn check(routing: &Block, findings: &mut Findings) {
-    for statement in routing
-        .blocks(&policy::POLICY)
-        .flat_map(|it| it.blocks(&policy::STATEMENT))
-    {
+    let policies = routing.blocks(&policy::POLICY);
+    for statement in policies.flat_map(|it| it.blocks(&policy::STATEMENT)) {
         check_prefixes(statement, findings);
         let set = statement.within(&policy::SET);
         check_values(statement, &policy::MATCH_AS_PATH, as_path_fault, findings);
@@ -35,10 +33,8 @@ pub(super) fn check(routing: &Block, findings: &mut Findings) {
         );
         check_values(set, &policy::ADD_COMMUNITY, community_fault, findings);
         if set.words(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
-            findings.error(set.block_problem(
-                format!("it adds more than {MAX_COMMUNITIES} communities"),
-                "remove some",
-            ));
+            let reason = format!("it adds more than {MAX_COMMUNITIES} communities");
+            findings.error(set.block_problem(reason, "remove some"));
         }
     }
     let mut refer = |block: &Block, leaf: &'static Leaf, refused: &[&'static Leaf]| {
@@ -110,11 +106,9 @@ fn check_prefixes(statement: &Block, findings: &mut Findings) {
         };
         let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
         if !(least..=most).contains(&up_to) {
-            findings.error(matched.leaf_problem(
-                &policy::UP_TO,
-                format!("no prefix within {prefix} has this length"),
-                format!("type a number from {least} to {most}"),
-            ));
+            let reason = format!("no prefix within {prefix} has this length");
+            let next_step = format!("type a number from {least} to {most}");
+            findings.error(matched.leaf_problem(&policy::UP_TO, reason, next_step));
         }
     }
 }

@@ -35,28 +35,22 @@ impl HeartbeatKey {
     /// Reads the key file. A failure rejects the join, because a node without the key could not run but would count as
     /// a voter. `local_name` appears in the error.
     pub(super) fn read(&self, local_name: &Name) -> Result<String, RpcFailure> {
-        let lacking = |what: &str| {
+        let lacking = |what: String| {
             refused(format!(
                 "{what}, and a joining node needs the heartbeat key: restore it on {local_name}, or \
                  use a token from another node; the token is still valid"
             ))
         };
         let Some(path) = &self.file else {
-            return Err(lacking(&format!(
+            return Err(lacking(format!(
                 "node.toml of {local_name} names no heartbeat-key-file"
             )));
         };
+        let file = format!("{} on {local_name}", path.display());
         match files::read(path) {
-            Ok(key) if key.trim().is_empty() => Err(lacking(&format!(
-                "{} on {local_name} is empty",
-                path.display()
-            ))),
+            Ok(key) if key.trim().is_empty() => Err(lacking(format!("{file} is empty"))),
             Ok(key) => Ok(key),
-            Err(error) => Err(lacking(&format!(
-                "{} on {local_name} cannot be read ({})",
-                path.display(),
-                error.source
-            ))),
+            Err(error) => Err(lacking(format!("{file} cannot be read ({})", error.source))),
         }
     }
 

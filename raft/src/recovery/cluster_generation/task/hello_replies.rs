@@ -22,9 +22,8 @@ impl<'a> ClusterGenerationTask<'a> {
         // A permanently stopped group does not compete. One that has only paused is reported again later.
         let stopped = |reply: &HelloReply| !has_control_status(reply) && reply.control_formed;
         let local = &self.supervisor.control.local;
-        if replies
-            .iter()
-            .any(|reply| stopped(reply) && is_node(local, reply))
+        let is_stopped_node = |reply: &HelloReply| stopped(reply) && is_node(local, reply);
+        if replies.iter().any(is_stopped_node)
             && let Some(end) = self.handle_event(Event::PeerStoreEmpty, work)
         {
             return Some(end);
@@ -82,9 +81,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         let local = &self.supervisor.control.local;
         let mut reported = reported_generations(local, replies);
-        let may_join = |cluster_generation| {
-            !local.had_data_beyond(cluster_generation) && !local.has_left(cluster_generation)
-        };
+        let may_join = |it| !local.had_data_beyond(it) && !local.has_left(it);
         reported.retain(|found| may_join(found.cluster_generation));
         better_generation(self.cluster_generation, &reported).map(GenerationEnd::Adopt)
     }
@@ -134,8 +131,8 @@ impl<'a> ClusterGenerationTask<'a> {
         let is_pair = voters.len() == 2 && voters.contains(&self.running.id.to_u64());
         let of_other = |reply: &&HelloReply| node_of(reply) == Some(other.node);
         let reply = replies.iter().find(of_other)?;
-        let is_same_generation = generation_of(reply)
-            .is_none_or(|cluster_generation| cluster_generation == self.cluster_generation);
+        let is_same_generation =
+            generation_of(reply).is_none_or(|it| it == self.cluster_generation);
         // A control group member ID lasts as long as its store, so a later one means a new, empty store.
         let incarnation = Incarnation(reply.control_member);
         let local_index = newest.log_id().as_ref().map(LogId::<ControlGroup>::index);
@@ -242,14 +239,11 @@ impl<'a> ClusterGenerationTask<'a> {
         if local.is_witness() || !self.running.is_initialized() || self.machine.rank().is_some() {
             return None;
         }
+        let own = self.cluster_generation;
         let rival = |reply: &HelloReply| {
-            generation_of(reply).filter(|cluster_generation| {
-                *cluster_generation != self.cluster_generation
-                    && cluster_generation.generation == self.cluster_generation.generation
-            })
+            generation_of(reply).filter(|other| *other != own && other.generation == own.generation)
         };
-        let may_join =
-            |cluster_generation: &ClusterGeneration| !local.has_left(*cluster_generation);
+        let may_join = |other: &ClusterGeneration| !local.has_left(*other);
         let gone = replies.iter().filter(|reply| rival(reply).is_some());
         let gone = gone.filter_map(node_of).collect();
         if self.running.has_quorum_without(&gone) {
@@ -257,11 +251,8 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         let leads = |reply: &&HelloReply| reply.control_committed.is_some();
         let leaders = replies.iter().filter(|reply| is_node(local, reply));
-        leaders
-            .filter(leads)
-            .filter_map(rival)
-            .filter(may_join)
-            .max()
+        let rivals = leaders.filter(leads).filter_map(rival);
+        rivals.filter(may_join).max()
     }
 
     /// On a witness, the best cluster generation to join once every node is in another one that is not older. A witness
@@ -274,23 +265,15 @@ impl<'a> ClusterGenerationTask<'a> {
         if !local.is_witness() {
             return None;
         }
-        let elsewhere = |reply: &&HelloReply| is_node(local, reply);
+        let own = self.cluster_generation;
         let generations: Vec<_> = replies
             .iter()
-            .filter(elsewhere)
+            .filter(|reply| is_node(local, reply))
             .filter_map(generation_of)
-            .filter(|cluster_generation| {
-                *cluster_generation != self.cluster_generation
-                    && cluster_generation.generation >= self.cluster_generation.generation
-            })
-            .filter(|cluster_generation| !local.has_left(*cluster_generation))
+            .filter(|other| *other != own && other.generation >= own.generation)
+            .filter(|other| !local.has_left(*other))
             .collect();
-        let view = local.roster.current();
-        let nodes = view
-            .members()
-            .iter()
-            .filter(|member| member.kind == MemberKind::Node);
-        (generations.len() == nodes.count())
+        (generations.len() == local.roster.current().nodes().count())
             .then(|| generations.into_iter().max())
             .flatten()
     }
@@ -339,10 +322,8 @@ fn better_generation(
     reported: &[ReportedGeneration],
 ) -> Option<ClusterGeneration> {
     let best = reported.iter().max()?;
-    let current = reported
-        .iter()
-        .filter(|found| found.cluster_generation == own)
-        .max();
+    let is_own = |found: &&ReportedGeneration| found.cluster_generation == own;
+    let current = reported.iter().filter(is_own).max();
     (best.cluster_generation != own && current.is_none_or(|current| best > current))
         .then_some(best.cluster_generation)
 }

@@ -22,23 +22,19 @@ const FIRST_V6: u16 = 1 << 3;
 pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
     let FlowKey { src, dst, protocol } = peering.context;
     let translated = peering.remote.and_then(|far| far.translated);
-    let view = peering
-        .remote
-        .iter()
-        .flat_map(|far| [far.view.own, far.view.peer]);
+    let remote = peering.remote.iter();
+    let view = remote.flat_map(|far| [far.view.own, far.view.peer]);
     let endpoints = [src, dst].into_iter().chain(view).chain(translated);
     let families = endpoints.clone().zip(0..);
-    let families = families.map(|(it, place)| (FIRST_V6 << place, it.ip.is_ipv6()));
+    let families = families.map(|(it, index)| (FIRST_V6 << index, it.ip.is_ipv6()));
     let flags = [
         (RESPONDER, peering.end == SvrRole::Responder),
         (HAS_REMOTE, peering.remote.is_some()),
         (HAS_TRANSLATED, translated.is_some()),
     ];
-    let set = flags
-        .into_iter()
-        .chain(families)
-        .filter(|(_, holds)| *holds);
-    let [flags, _] = set.fold(0_u16, |all, (flag, _)| all | flag).to_le_bytes();
+    let all = flags.into_iter().chain(families);
+    let set = all.filter(|(_, holds)| *holds);
+    let [flags, _] = set.fold(0_u16, |bits, (flag, _)| bits | flag).to_le_bytes();
     out.push(flags);
     out.extend(peering.uuid.to_be_bytes());
     // Pack both into one varint, so that a session without a second path needs no extra bytes.
@@ -58,7 +54,7 @@ pub(super) fn read(reader: &mut Reader<'_>, names: &mut NameInterner) -> Option<
     let moves = u32::try_from(both & u64::from(u32::MAX)).ok()?;
     let duplicate_path = NonZeroU32::new(u32::try_from(both >> 32).ok()?).map(PathId);
     let protocol = Protocol(reader.byte()?);
-    let mut at = |place: u16| endpoint(reader, flags.has(FIRST_V6 << place));
+    let mut at = |index: u16| endpoint(reader, flags.has(FIRST_V6 << index));
     let (src, dst) = (at(0)?, at(1)?);
     let remote = flags.optional(HAS_REMOTE, || {
         Some(RemoteEnd {

@@ -71,10 +71,8 @@ impl Members {
             other.id != id && is_node && other.membership_state == MembershipState::Member
         };
         let another_stays = self.iter().any(stays);
-        let record = self
-            .records
-            .get_mut(&id)
-            .ok_or(MembersOutcome::NotAMember)?;
+        let record = self.records.get_mut(&id);
+        let record = record.ok_or(MembersOutcome::NotAMember)?;
         if record.kind == MemberKind::Node && !another_stays {
             return Err(MembersOutcome::LastNode);
         }
@@ -283,11 +281,8 @@ impl Members {
             return Err(TokenRefusal::Addresses { count });
         }
         for record in self.iter().filter(|record| Some(record.id) != except) {
-            let taken = joining
-                .addresses
-                .iter()
-                .find(|address| record.addresses.contains(address));
-            if let Some(address) = taken {
+            let mut addresses = joining.addresses.iter();
+            if let Some(address) = addresses.find(|it| record.addresses.contains(it)) {
                 return Err(TokenRefusal::AddressTaken {
                     address: *address,
                     id: record.id,
